@@ -12,6 +12,7 @@ mod hbone;
 mod http;
 mod istio;
 mod mesh_hello;
+mod moves;
 mod offer;
 mod port_tls;
 pub(crate) mod probes;
@@ -32,10 +33,17 @@ use isthmus_runtime::{
     slots::Slots,
     tls::{self, VerifiedPeer},
 };
-use isthmus_wire::{frame::Kind, tunnel::Metadata};
+use isthmus_wire::{
+    frame::{self, Kind},
+    movable::ALPN_OFFER,
+    tunnel::Metadata,
+};
 use rustls::server::Acceptor;
 use tokio::net::TcpStream;
-use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
+use tokio_rustls::{
+    LazyConfigAcceptor, TlsAcceptor,
+    server::{StartHandshake, TlsStream},
+};
 
 pub(crate) use self::application_port::serve_application_port;
 use self::{
@@ -51,6 +59,7 @@ use crate::{
     upstream::{
         connect::{parse_server_name, parse_workload_port},
         inner_protocol::{InnerProtocol, is_to_pod, knows_offers},
+        movable::Channel,
         pool::Peer,
         preface::PrefacedStream,
     },
@@ -64,7 +73,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLIENT_FINISHED_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// The mutual TLS of an inner connection.
-type Session = TlsStream<ReadAhead<TcpStream>>;
+type Session = TlsStream<Socket>;
+type Socket = Channel<ReadAhead<TcpStream>>;
 
 /// What a client names in its TLS handshake.
 enum Called {
@@ -136,7 +146,7 @@ async fn serve_inner(
     pod: Option<EndpointId>,
     dialled: Dialled,
 ) {
-    let accepted = handshake(&worker, acceptor, &handshake_slots, stream).await;
+    let Some(accepted) = handshake(&worker, acceptor, &handshake_slots, stream).await.transpose() else { return };
     let identified = accepted.and_then(|stream| identify(&worker, stream, pod, dialled));
     if let Ok((_, Caller { service: Some(called), .. }, _)) = &identified {
         worker.shared.gates.until_open(&called.service).await;
@@ -152,31 +162,45 @@ async fn serve_inner(
     }
 }
 
+/// Reads the ClientHello, and agrees if it offers a movable stream. `None`: the connection continues an open stream instead.
+async fn read_hello(worker: &Worker, stream: TcpStream) -> std::io::Result<Option<StartHandshake<Socket>>> {
+    // Until the handshake is complete, the client's sidecar can still try another endpoint.
+    worker.shared.until_configured().await;
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    if first == [frame::MAGIC] {
+        return moves::pass_on(worker, stream).await.map(|()| None);
+    }
+    let started = LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(stream)).await?;
+    let is_offered = started.client_hello().alpn().is_some_and(|mut names| names.any(|name| name == ALPN_OFFER));
+    let kept = &worker.shared.connector.kept_bytes;
+    let channel = if is_offered { Channel::agree(started.io, kept.clone()) } else { Channel::Fixed(started.io) };
+    Ok(Some(StartHandshake::from_parts(started.accepted, channel)))
+}
+
 async fn handshake(
     worker: &Worker,
     acceptor: TlsAcceptor,
     slots: &Slots,
     stream: TcpStream,
-) -> Result<Session, RefusalReason> {
+) -> Result<Option<Session>, RefusalReason> {
     let client = stream.peer_addr().or(Err(RefusalReason::HalfOpen))?;
     let slot = slots.acquire(client.ip());
-    // Until the handshake is complete, the client's sidecar can still try another endpoint.
-    let client_hello = async {
-        worker.shared.until_configured().await;
-        LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(stream)).await
-    };
     let accepting = async {
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, client_hello).await? {
-            Ok(started) => {
-                tokio::time::timeout(CLIENT_FINISHED_TIMEOUT, started.into_stream(Arc::clone(acceptor.config()))).await
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, read_hello(worker, stream)).await? {
+            Ok(Some(started)) => {
+                let finishing = started.into_stream(Arc::clone(acceptor.config()));
+                tokio::time::timeout(CLIENT_FINISHED_TIMEOUT, finishing).await.map(|finished| finished.map(Some))
             }
+            Ok(None) => Ok(Ok(None)),
             Err(error) => Ok(Err(error)),
         }
     };
     match slot.unless_evicted(Box::pin(accepting)).await.ok_or(RefusalReason::Displaced)? {
-        Ok(Ok(mut stream)) => {
+        Ok(Ok(None)) => Ok(None),
+        Ok(Ok(Some(mut stream))) => {
             stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
-            Ok(stream)
+            Ok(Some(stream))
         }
         Ok(Err(error)) => {
             // A health check of the port connects and closes.
@@ -201,7 +225,7 @@ fn identify(
     dialled: Dialled,
 ) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), RefusalReason> {
     let (protocol, id, called) = parse_handshake(&stream, pod, dialled).ok_or(RefusalReason::Unnamed)?;
-    let address = stream.get_ref().0.get_ref().peer_addr().or(Err(RefusalReason::HalfOpen))?.ip();
+    let address = peer_address(&stream).ok_or(RefusalReason::HalfOpen)?.ip();
     let client = Rc::new(verified_client(worker, &stream, &id, &called).ok_or(RefusalReason::Unnamed)?);
     let generation = Cell::new(worker.shared.snapshot.load().generation);
     let is_http = !matches!(protocol, InnerProtocol::Tcp);
@@ -215,7 +239,7 @@ fn identify(
     let connector = &worker.shared.connector;
     let (stream, preface) = PrefacedStream::new(stream, connector.metadata(), Kind::Metadata, |_| Ok(()));
     // On a TCP connection, the metadata tells the client's sidecar that the connection stands.
-    let stream = if is_http { stream } else { stream.until_flushed() };
+    let mut stream = if is_http { stream } else { stream.until_flushed() };
     let mut downstream = Downstream::new(&worker.shared.outputs.workload, &stream, &client.server_name);
     Rc::make_mut(&mut downstream).certificate = peer_certificate;
     let certificate = Some(format!("By={};URI={id}", connector.identity().spiffe()));
@@ -242,7 +266,12 @@ fn identify(
         application,
         generation,
     };
+    moves::start(worker, stream.stream_mut());
     Ok((protocol, caller, Box::new(stream)))
+}
+
+fn peer_address(stream: &Session) -> Option<SocketAddr> {
+    stream.get_ref().0.tcp()?.peer_addr().ok()
 }
 
 /// Returns the application that a client has called, or the reason why it is not offered to that client.
@@ -274,7 +303,7 @@ fn offered_application(
 
 fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Called) -> Option<Client> {
     let own = worker.shared.connector.identity();
-    let (socket, session) = stream.get_ref();
+    let (_, session) = stream.get_ref();
     let is_local = id.trust_domain() == own.spiffe().trust_domain();
     let import = match called {
         _ if is_local => None,
@@ -291,7 +320,7 @@ fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Ca
         identity: Some(id.clone()),
         proof: Proof::Mesh(VerifiedPeer::new(own, session.peer_certificates()?)),
         // Otherwise it is the address of a gateway.
-        address: socket.get_ref().peer_addr().ok().filter(|_| is_local),
+        address: peer_address(stream).filter(|_| is_local),
         server_name: session.server_name()?.to_owned(),
         import,
         ..Client::default()

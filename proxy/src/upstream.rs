@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `connect`, `inner_protocol`, `preface` | inner connections over mTLS, and the frame that each side sends first |
+//! | `movable` | the layer below mTLS with which a connection between clusters changes its gateways |
 //! | `dial` | plaintext connections to the application and to destinations outside the mesh |
 //! | `application_socket` | connections to a program of `isthmus run` |
 //! | `istio` | how a pod of Istio's is reached |
@@ -24,6 +25,7 @@ pub(crate) mod inner_protocol;
 pub(crate) mod istio;
 pub(crate) mod lifetime;
 pub(crate) mod local_address;
+pub(crate) mod movable;
 pub(crate) mod own_address;
 pub(crate) mod path;
 pub(crate) mod pool;

@@ -60,6 +60,7 @@ use crate::{
     tls::{credentials::Credentials, servers::Servers},
     upstream::{
         connect::Connector,
+        movable::Registry,
         path::{PathState, PathUpdates},
         pool::{Pools, remote::RemotePool},
     },
@@ -90,6 +91,7 @@ pub(crate) struct Shared {
     pub(crate) gates: Gates,
     pub(crate) tokens: Tokens,
     pub(crate) connector: Connector,
+    pub(crate) movable_streams: Registry,
     pub(crate) credentials: Credentials,
     pub(crate) istio: Coexistence,
     pub(crate) servers: Servers,
@@ -156,6 +158,7 @@ impl Shared {
             config,
             labels,
             connector,
+            movable_streams: Registry::default(),
             servers: Servers::default(),
             outputs,
             jwt_keys: KeyStore::default(),

@@ -5,6 +5,7 @@ use std::{io, mem::MaybeUninit, net::SocketAddr, time::Duration};
 
 use isthmus_core::{model::security::MtlsMode, statement::Protocol};
 use isthmus_http::Rewind;
+use isthmus_wire::movable::begins_resume;
 use socket2::SockRef;
 use tokio::{net::TcpStream, time::timeout};
 
@@ -16,7 +17,8 @@ const RECORD_HEADER: usize = 5;
 /// The ClientHello of a proxy is one record, and shorter than this.
 const MAX_RECORD: usize = 8 * 1024;
 
-/// Returns true if the client begins with a ClientHello that offers an inner protocol. Fails if the client has left.
+/// Returns true if the client begins with a ClientHello that offers an inner protocol, or continues a movable stream.
+/// Fails if the client has left.
 pub(super) async fn is_next(
     worker: &Worker,
     stream: &TcpStream,
@@ -36,6 +38,9 @@ pub(super) async fn is_next(
         return Ok(false);
     }
     timeout(limit, stream.peek(&mut head)).await.unwrap_or(Ok(0))?;
+    if begins_resume(head) {
+        return Ok(true);
+    }
     let Some(length) = hello_length(head) else { return Ok(false) };
     // It is boxed, so that plaintext connections reserve no room for a parser.
     Box::pin(timeout(HANDSHAKE_TIMEOUT, offers_inner_protocol(stream, length))).await.unwrap_or(Ok(false))

@@ -34,6 +34,7 @@ mod hop;
 mod istio;
 mod istio_mutual;
 mod local;
+mod moves;
 mod offers;
 mod order;
 mod outcome;

@@ -36,11 +36,13 @@ pub(crate) async fn run(shared: Arc<Shared>, drain: Drain) {
         let gateways: BTreeSet<SocketAddr> = snapshot.mesh.iter().flat_map(|mesh| &mesh.gateways).copied().collect();
         drop(snapshot);
         tasks.retain(|gateway, task| {
-            let is_listed = gateways.contains(gateway);
-            if !is_listed {
+            // Control may drop a gateway before that gateway announces its drain, which the streams on it must still hear.
+            let is_needed = gateways.contains(gateway) || shared.path_updates.is_any_alive(|own| own == *gateway);
+            if !is_needed {
                 task.abort();
+                shared.path_updates.set_unreachable(*gateway);
             }
-            is_listed
+            is_needed
         });
         for gateway in gateways {
             tasks.entry(gateway).or_insert_with(|| tokio::spawn(follow_gateway(Arc::clone(&shared), gateway)));
@@ -62,7 +64,13 @@ async fn follow_gateway(shared: Arc<Shared>, gateway: SocketAddr) {
         }
         // An upgrade drains the next gateway once this one is ready again, so that is no time to wait.
         let _ = tokio::time::timeout(backoff.next(), shared.path_updates.next_drain()).await;
+        let mut changes = shared.changes();
+        while !is_listed(&shared, gateway) && changes.changed().await.is_ok() {}
     }
+}
+
+fn is_listed(shared: &Shared, gateway: SocketAddr) -> bool {
+    shared.snapshot.load().mesh.iter().any(|mesh| mesh.gateways.contains(&gateway))
 }
 
 async fn subscribe(shared: &Shared, gateway: SocketAddr, backoff: &mut Backoff) -> io::Result<()> {

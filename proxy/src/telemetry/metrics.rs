@@ -32,6 +32,7 @@ pub(crate) struct Metrics {
     pub(crate) refused: IntCounterVec,
     pub(crate) retries: IntCounterVec,
     pub(crate) hedges: IntCounterVec,
+    pub(crate) moves: IntCounterVec,
     pub(crate) limited: IntCounterVec,
     pub(crate) declined: IntCounterVec,
     pub(crate) authorization: DecisionCounter,
@@ -62,6 +63,7 @@ impl Metrics {
             udp_dropped: catalog::UDP_DROPPED.register(registry)?,
             retries: catalog::RETRIES.register(registry)?,
             hedges: catalog::HEDGES.register(registry)?,
+            moves: catalog::MOVES.register(registry)?,
         })
     }
 

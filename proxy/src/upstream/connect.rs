@@ -25,6 +25,7 @@ use isthmus_runtime::{
 };
 use isthmus_wire::{
     frame::{self, Kind},
+    movable::ALPN_OFFER,
     tunnel::{Accept, Header, Metadata, OpenResponse, Reason, Refuse, open_response},
 };
 use parking_lot::Mutex;
@@ -36,6 +37,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use crate::upstream::{
     external::{Originator, Resolver},
     inner_protocol::InnerProtocol,
+    movable::{Channel, KeptBytes},
     own_address,
     preface::{PrefacedStream, ReceivedPreface},
     proxy_address::ProxyAddress,
@@ -99,10 +101,10 @@ fn reason_name(refuse: &Refuse) -> &'static str {
 /// A TCP connection or tunnelled stream, inside mTLS, with exchanged metadata.
 pub(crate) type InnerStream<S> = PrefacedStream<TlsStream<S>>;
 pub(crate) type DirectStream = InnerStream<ReadAhead<TcpStream>>;
-pub(crate) type TunnelledStream = InnerStream<PrefacedStream<ReadAhead<TcpStream>>>;
+pub(crate) type TunnelledStream = InnerStream<Channel<PrefacedStream<ReadAhead<TcpStream>>>>;
 
-/// The accepted identities, the protocol, and the TLS configuration for both.
-type CachedConfig = (BTreeSet<SpiffeId>, InnerProtocol, Arc<ClientConfig>);
+/// The accepted identities, the ALPN protocols, and the TLS configuration for both.
+type CachedConfig = (BTreeSet<SpiffeId>, Vec<&'static [u8]>, Arc<ClientConfig>);
 
 /// Opens inner connections. All workers share it.
 pub(crate) struct Connector {
@@ -119,6 +121,8 @@ pub(crate) struct Connector {
     pod_dialer: PodDialer,
     pub(crate) resolver: Resolver,
     pub(crate) originator: Originator,
+    /// What the movable streams of the workload keep, as clients and as servers.
+    pub(crate) kept_bytes: KeptBytes,
 }
 
 /// The target of a stream through a gateway.
@@ -157,6 +161,7 @@ impl Connector {
             pod_dialer: PodDialer::default(),
             resolver: Resolver::new(Network::default()),
             originator: Originator::default(),
+            kept_bytes: KeptBytes::default(),
         }
     }
 
@@ -182,16 +187,18 @@ impl Connector {
         stream.with_outgoing(frame::encode(Kind::Metadata, &metadata).unwrap_or_else(|_| self.metadata()))
     }
 
-    fn config(&self, identities: &BTreeSet<SpiffeId>, inner: InnerProtocol) -> Arc<ClientConfig> {
+    fn config(&self, identities: &BTreeSet<SpiffeId>, alpn: &[&'static [u8]]) -> Arc<ClientConfig> {
         let mut configs = self.configs.lock();
-        if let Some((_, _, config)) = configs.iter().find(|(ids, kind, _)| *kind == inner && ids == identities) {
+        if let Some((_, _, config)) =
+            configs.iter().find(|(ids, names, _)| names.as_slice() == alpn && ids == identities)
+        {
             return Arc::clone(config);
         }
-        let config = tls::client_config(&self.identity, AllowedPeers::Ids(identities.clone()), inner.alpn());
+        let config = tls::client_config(&self.identity, AllowedPeers::Ids(identities.clone()), alpn);
         if configs.len() >= MAX_CACHED_CONFIGS {
             configs.clear();
         }
-        configs.push((identities.clone(), inner, Arc::clone(&config)));
+        configs.push((identities.clone(), alpn.to_vec(), Arc::clone(&config)));
         config
     }
 
@@ -218,7 +225,7 @@ impl Connector {
             Some(reason) => ConnectError::WrongIdentity { endpoint: to(), reason: reason.to_string() },
             None => ConnectError::Unreachable { to: to(), source },
         };
-        let config = self.config(&BTreeSet::from([endpoint.identity.clone()]), inner);
+        let config = self.config(&BTreeSet::from([endpoint.identity.clone()]), inner.alpn());
         let connecting = async {
             let stream = self.dial(proxy).await?;
             stream.set_nodelay(true)?;
@@ -237,7 +244,7 @@ impl Connector {
         proxy: ProxyAddress,
         port: u16,
     ) -> io::Result<(DirectStream, ReceivedPreface)> {
-        let config = self.config(&BTreeSet::from([workload.identity.clone()]), InnerProtocol::Tcp);
+        let config = self.config(&BTreeSet::from([workload.identity.clone()]), InnerProtocol::Tcp.alpn());
         let name = ServerName::try_from(format!("{port}{WORKLOAD_DOMAIN}")).map_err(io::Error::other)?;
         let stream = self.dial(proxy).await?;
         keepalive::enable(&stream);
@@ -254,7 +261,8 @@ impl Connector {
     ) -> Result<(TunnelledStream, ReceivedPreface, Accept), ConnectError> {
         let gateway = to.gateway;
         let unreachable = |source| ConnectError::Unreachable { to: format!("the local gateway {gateway}"), source };
-        let config = self.config(to.identities, to.inner);
+        let alpn: Vec<_> = to.inner.alpn().iter().copied().chain([ALPN_OFFER]).collect();
+        let config = self.config(to.identities, &alpn);
         let header = self.sign_header(&to.header).ok_or(ConnectError::NoGateway)?;
         let connect_timeout = if to.header.last_resort { to.answer_timeout } else { GATEWAY_CONNECT_TIMEOUT };
         let connecting = tokio::time::timeout(connect_timeout, self.network.connect(gateway));
@@ -263,7 +271,7 @@ impl Connector {
         let (prefaced, answer) =
             PrefacedStream::new(ReadAhead::new(stream), header, Kind::OpenResponse, validate_answer);
         let name = server_name(service, port).map_err(unreachable)?;
-        let handshake = TlsConnector::from(config).connect(name, prefaced);
+        let handshake = TlsConnector::from(config).connect(name, Channel::Offered(prefaced, self.kept_bytes.clone()));
         tokio::pin!(handshake);
         let answered = std::future::poll_fn(|context| match handshake.as_mut().poll(context) {
             Poll::Pending if answer.get().is_some() => Poll::Ready(None),

@@ -1,6 +1,7 @@
 //! The state of the paths to remote clusters, as the local gateways report it. Gateways do not know which requests are
 //! safe to retry; the sidecar does, so it decides what happens to them (docs/architecture/decisions.md, 16).
 
+mod current;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,10 @@ use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use self::table::GatewayEntry;
-pub(crate) use self::table::{PathState, PathWatch};
+pub(crate) use self::{
+    current::{CurrentPath, LegPath},
+    table::{PathState, PathWatch},
+};
 
 /// A gateway that sends nothing for this time is silent. Gateways send an update every 250 ms.
 pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_millis(750);

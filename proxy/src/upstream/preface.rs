@@ -18,9 +18,10 @@ use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{OpenResponse, Reason, Refuse, open_response::Outcome},
 };
+use prost::Message;
 use rustls::CommonState;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 
@@ -51,6 +52,27 @@ impl Confirmation {
 pub(crate) fn is_denial(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<frame::FrameError>());
     matches!(cause, Some(frame::FrameError::UnexpectedKind { got: Kind::OpenResponse, .. }))
+}
+
+/// Reads one frame, and leaves the bytes after it in the stream. A frame that is not valid is `InvalidData`.
+pub(crate) async fn read_frame<M: Message + Default>(
+    stream: &mut (impl AsyncRead + Unpin),
+    kind: Kind,
+) -> io::Result<M> {
+    let invalid = |error: frame::FrameError| io::Error::new(io::ErrorKind::InvalidData, error);
+    let mut head = [0; frame::HEADER_LENGTH];
+    stream.read_exact(&mut head).await?;
+    let mut buffer = BytesMut::from(head.as_slice());
+    loop {
+        // The head alone shows another protocol, or a length beyond the limit.
+        if let Some(whole) = frame::next_frame(&mut buffer).map_err(invalid)? {
+            return frame::decode(kind, whole).map_err(invalid);
+        }
+        let [_, _, high, low] = head;
+        let mut message = vec![0; usize::from(u16::from_be_bytes([high, low]))];
+        stream.read_exact(&mut message).await?;
+        buffer.extend_from_slice(&message);
+    }
 }
 
 pub(crate) struct PrefacedStream<S> {
@@ -110,6 +132,10 @@ impl<S> PrefacedStream<S> {
 
     pub(crate) fn stream(&self) -> &S {
         &self.stream
+    }
+
+    pub(crate) fn stream_mut(&mut self) -> &mut S {
+        &mut self.stream
     }
 }
 
@@ -235,7 +261,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PrefacedStream<S> {
 /// A stream over a TCP connection, such as TLS.
 pub(crate) trait Layer: AsyncRead + AsyncWrite + Unpin {
     /// Returns the connection below.
-    fn socket(&self) -> &TcpStream;
+    fn socket(&self) -> &dyn Transport;
 
     /// Returns the innermost TLS session.
     fn session(&self) -> Option<&CommonState> {
@@ -244,13 +270,13 @@ pub(crate) trait Layer: AsyncRead + AsyncWrite + Unpin {
 }
 
 impl Layer for ReadAhead<TcpStream> {
-    fn socket(&self) -> &TcpStream {
+    fn socket(&self) -> &dyn Transport {
         self.get_ref()
     }
 }
 
 impl<S: Layer> Layer for tokio_rustls::server::TlsStream<S> {
-    fn socket(&self) -> &TcpStream {
+    fn socket(&self) -> &dyn Transport {
         self.get_ref().0.socket()
     }
 
@@ -260,7 +286,7 @@ impl<S: Layer> Layer for tokio_rustls::server::TlsStream<S> {
 }
 
 impl<S: Layer> Layer for tokio_rustls::client::TlsStream<S> {
-    fn socket(&self) -> &TcpStream {
+    fn socket(&self) -> &dyn Transport {
         self.get_ref().0.socket()
     }
 
@@ -270,7 +296,7 @@ impl<S: Layer> Layer for tokio_rustls::client::TlsStream<S> {
 }
 
 impl<S: Layer> Layer for PrefacedStream<S> {
-    fn socket(&self) -> &TcpStream {
+    fn socket(&self) -> &dyn Transport {
         self.stream.socket()
     }
 
@@ -288,7 +314,7 @@ impl<S: Layer> Transport for PrefacedStream<S> {
     fn set_reset_on_close(&self, _: bool) {}
 
     fn take_error(&self) -> Option<io::Error> {
-        Transport::take_error(self.socket())
+        self.socket().take_error()
     }
 
     fn is_closed_by_peer(&self) -> bool {
@@ -296,7 +322,7 @@ impl<S: Layer> Transport for PrefacedStream<S> {
     }
 
     fn tcp(&self) -> Option<&TcpStream> {
-        Some(self.socket())
+        self.socket().tcp()
     }
 
     fn tls(&self) -> Option<TlsParameters> {
@@ -307,7 +333,7 @@ impl<S: Layer> Transport for PrefacedStream<S> {
 #[cfg(test)]
 mod tests {
     use isthmus_wire::tunnel::Probe;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
 

@@ -105,7 +105,7 @@ impl<'a> RemoteAttempt<'a> {
         target.count_attempt(&connection.endpoint_stats.upstream);
         target.set_peer(&connection.peer);
         let traced = target.trace().map(|trace| {
-            let rtt = worker.shared.path_updates.rtt(connection.gateway, cluster);
+            let rtt = worker.shared.path_updates.rtt(connection.path.gateway(), cluster);
             trace.start_remote_attempt(&request.head, cluster.as_str(), &connection.accept, rtt)
         });
         let head = traced.as_ref().unwrap_or(&request.head);

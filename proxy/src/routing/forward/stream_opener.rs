@@ -7,7 +7,12 @@ use isthmus_http::{http1, http2};
 use isthmus_runtime::tls;
 use isthmus_wire::tunnel::{Accept, HashTable, Header};
 
-use super::{RemoteHashing, Target, affinity::header_field, order::last_resort_timeout};
+use super::{
+    RemoteHashing, Target,
+    affinity::header_field,
+    moves::{self, FirstLeg},
+    order::last_resort_timeout,
+};
 use crate::{
     telemetry::metadata,
     upstream::{
@@ -15,7 +20,7 @@ use crate::{
         endpoint_stats::RemoteEndpoints,
         inner_protocol::InnerProtocol,
         lifetime,
-        path::PathState,
+        path::{CurrentPath, PathState},
         pool::{
             Peer,
             remote::{Carrier, Protocol, RemoteConnection, RemotePoolKey, TableOpening},
@@ -27,8 +32,8 @@ use crate::{
 /// Lower limit for the time in which the gateways must answer a new stream (docs/architecture/decisions.md, 26).
 pub(crate) const MIN_ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// An accepted inner connection, its peer, the gateways' answer, and the local gateway.
-pub(crate) type AcceptedStream = (TunnelledStream, Peer, Accept, SocketAddr);
+/// An accepted inner connection, its peer, the gateways' answer, and its path.
+pub(crate) type AcceptedStream = (TunnelledStream, Peer, Accept, CurrentPath);
 
 /// Opens inner connections to a service in one remote cluster. It does not borrow from the request, so it can outlive
 /// it.
@@ -59,6 +64,7 @@ impl StreamOpener {
             avoid,
             cluster: key.cluster.to_string(),
             include_unready: priority.include_unready,
+            movable: true,
             ..Header::default()
         };
         let remote_endpoints = Arc::clone(&target.state.remote_endpoints);
@@ -124,7 +130,7 @@ impl StreamOpener {
             Protocol::Http1 => InnerProtocol::Http1,
             Protocol::Http2 => InnerProtocol::Http2,
         };
-        let (stream, peer, accept, gateway) = self.open(worker, protocol).await?;
+        let (stream, peer, accept, path) = self.open(worker, protocol).await?;
         let carrier = match self.key.protocol {
             Protocol::Http1 => {
                 let pool = http1::Pool::relayed();
@@ -141,10 +147,9 @@ impl StreamOpener {
                 )
             }
         };
-        let path = worker.shared.path_updates.watch(gateway, &self.key.cluster, &accept.tunnel);
         let stats = self.remote_endpoints.stats_of(&self.key.cluster, &accept.endpoint_id);
         stats.set_zone(&accept.zone);
-        Ok(RemoteConnection::new(carrier, accept, gateway, path, (peer, stats), self.key.settings))
+        Ok(RemoteConnection::new(carrier, accept, path, (peer, stats), self.key.settings))
     }
 
     /// Opens an inner connection. If the local gateway fails, a second one is tried.
@@ -218,7 +223,7 @@ impl StreamOpener {
         if let Err(ConnectError::WrongIdentity { endpoint, reason }) = &connected {
             self.eject_wrong_identity(endpoint, reason);
         }
-        let (stream, preface, accept) = connected?;
+        let (mut stream, preface, accept) = connected?;
         lifetime::set_keepalive(&stream, self.key.settings.as_deref());
         let namespace = self.key.service.namespace();
         let cluster = self.key.cluster.to_string();
@@ -230,7 +235,10 @@ impl StreamOpener {
         let peer = Peer::new(Some(preface), identity, assumed)
             .with_session(stream.stream().get_ref().1)
             .reached_by(&stream, gateway_path);
-        Ok((stream, peer, accept, gateway))
+        let is_opaque = inner == InnerProtocol::Tcp;
+        let first = FirstLeg { key: &self.key, header: &self.header, accept: &accept, gateway, is_opaque };
+        let path = moves::start(worker, &mut stream, &first);
+        Ok((stream, peer, accept, path))
     }
 
     /// Ejects an endpoint that has no identity of the service. The remote gateway cannot see that, and would pick the

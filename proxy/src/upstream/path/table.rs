@@ -34,6 +34,7 @@ pub(crate) enum PathState {
 }
 
 /// Watches what one inner connection depends on: a local gateway, its path to the cluster, and a tunnel of that path.
+#[derive(Clone)]
 pub(crate) struct PathWatch {
     gateway: watch::Receiver<PathState>,
     path: watch::Receiver<PathState>,
@@ -53,6 +54,24 @@ impl PathWatch {
         let path = (*self.path.borrow()).min(PathState::Suspect);
         let gateway = *self.gateway.borrow();
         path.max(gateway).max(*self.tunnel.borrow())
+    }
+
+    /// Returns true if one of the three is in this state or a worse one. Overdue acknowledgements do not count.
+    pub(crate) fn has_reached(&self, least: PathState) -> bool {
+        let states = [&self.gateway, &self.path, &self.tunnel].map(|state| *state.borrow());
+        states.into_iter().any(|state| state >= least && state != PathState::Overdue)
+    }
+
+    /// Completes when [`Self::has_reached`] holds. Changes of other paths do not wake it.
+    pub(crate) async fn reaches(mut self, least: PathState) {
+        while !self.has_reached(least) {
+            tokio::select! {
+                Ok(()) = self.gateway.changed() => {}
+                Ok(()) = self.path.changed() => {}
+                Ok(()) = self.tunnel.changed() => {}
+                else => std::future::pending::<()>().await,
+            }
+        }
     }
 }
 
@@ -80,7 +99,9 @@ impl Status {
     /// Returns the state if it is news.
     fn set(&mut self, state: PathState) -> Option<PathState> {
         let is_first = std::mem::replace(&mut self.reported, Reported::Current) == Reported::Never;
-        (self.state.send_replace(state) != state || is_first).then_some(state)
+        // A gateway repeats its state four times a second, which must not wake its streams.
+        let has_changed = self.state.send_if_modified(|current| std::mem::replace(current, state) != state);
+        (has_changed || is_first).then_some(state)
     }
 
     fn mark_earlier(&mut self) {

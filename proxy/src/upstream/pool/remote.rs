@@ -186,7 +186,7 @@ impl RemotePool {
     /// Applies a change of a path to the connections over it.
     pub(crate) fn apply(&self, change: &PathChange) {
         self.for_each(|key, connection| {
-            if change.affects(connection.gateway, &key.cluster, &connection.accept.tunnel) {
+            if connection.path.is_affected_by(change, &key.cluster) {
                 connection.apply(change.state);
             }
         });

@@ -1,6 +1,6 @@
 //! One inner connection to an endpoint of a remote cluster.
 
-use std::{cell::Cell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::Cell, rc::Rc, sync::Arc, time::Duration};
 
 use isthmus_core::{
     model::ConnectionPool,
@@ -14,7 +14,7 @@ use crate::{
     upstream::{
         endpoint_stats::{EndpointStats, RequestGuard as EndpointGuard},
         lifetime::MAX_IDLE,
-        path::{PathState, PathWatch},
+        path::{CurrentPath, PathState},
         pool::Peer,
     },
 };
@@ -33,9 +33,8 @@ pub(crate) enum Carrier {
 pub(crate) struct RemoteConnection {
     carrier: Carrier,
     pub(crate) accept: Accept,
-    pub(crate) gateway: SocketAddr,
     /// The gateway, path and tunnel that it depends on.
-    pub(crate) path: PathWatch,
+    pub(crate) path: CurrentPath,
     pub(crate) peer: Rc<Peer>,
     /// The statistics of its endpoint.
     pub(crate) endpoint_stats: Arc<EndpointStats>,
@@ -68,8 +67,7 @@ impl RemoteConnection {
     pub(crate) fn new(
         carrier: Carrier,
         mut accept: Accept,
-        gateway: SocketAddr,
-        path: PathWatch,
+        path: CurrentPath,
         (peer, endpoint_stats): (Peer, Arc<EndpointStats>),
         settings: Option<Arc<ConnectionPool>>,
     ) -> Rc<Self> {
@@ -83,7 +81,6 @@ impl RemoteConnection {
             seed: Member::seed_of(&accept.endpoint_id),
             members: Cell::new(accept.members.take().unwrap_or_default()),
             accept,
-            gateway,
             path,
             peer: Rc::new(peer),
             endpoint_stats,
@@ -166,7 +163,7 @@ impl RemoteConnection {
         self.is_silent.set(self.path.state() >= PathState::Overdue);
     }
 
-    /// Returns true if its path was overdue or worse at the last change. It takes no lock, unlike [`PathWatch::state`].
+    /// Returns true if its path was overdue or worse at the last change. It takes no lock, unlike [`CurrentPath::state`].
     pub(crate) fn is_silent(&self) -> bool {
         self.is_silent.get()
     }

@@ -1,0 +1,229 @@
+//! The client's side of a movable stream: it decides when the stream needs another leg, and when to give up.
+
+mod new_leg;
+
+use std::{net::SocketAddr, pin::pin, rc::Rc, time::Duration};
+
+use isthmus_runtime::backoff::Backoff;
+use isthmus_wire::{
+    movable::Move,
+    tunnel::{Accept, Header},
+};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use self::new_leg::{LegError, LegOpener};
+use crate::{
+    upstream::{
+        connect::TunnelledStream,
+        movable::{Driver, Role, stream_key},
+        path::{CurrentPath, LegPath, PathState, PathWatch},
+        pool::remote::RemotePoolKey,
+    },
+    worker::Worker,
+};
+
+/// A lost leg is replaced within this time after its last sign of life, or the stream is reset.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest and the longest pause after an attempt that has failed.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after a refusal, while the old leg still stands.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(3);
+/// The time in which the path updates catch up with a leg that has just been answered.
+const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
+/// A stream that loses more legs within [`LOSS_WINDOW`] is reset. A gateway that evicts a stalled stream would otherwise get
+/// the same bytes again and again.
+const MAX_LOSSES: u32 = 16;
+const LOSS_WINDOW: Duration = Duration::from_secs(30);
+
+/// Why a stream moves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    /// A gateway drains, or new streams take another transport.
+    Drain,
+    Silence,
+    Loss,
+}
+
+impl Reason {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Drain => "drain",
+            Self::Silence => "silence",
+            Self::Loss => "loss",
+        }
+    }
+}
+
+/// How a connection was opened.
+pub(super) struct FirstLeg<'a> {
+    pub(super) key: &'a RemotePoolKey,
+    pub(super) header: &'a Header,
+    pub(super) accept: &'a Accept,
+    pub(super) gateway: SocketAddr,
+    /// True if it carries one TCP connection of a client.
+    pub(super) is_opaque: bool,
+}
+
+/// Starts the driver of a new connection if its stream is movable, and returns its path.
+pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &FirstLeg<'_>) -> CurrentPath {
+    let leg = LegPath::new(&worker.shared.path_updates, first.gateway, &first.key.cluster, &first.accept.tunnel);
+    let (channel, tls) = stream.stream_mut().get_mut();
+    let Some(driver) = channel.start(Role::Client) else { return CurrentPath::new(leg, false) };
+    let Some(key) = stream_key(tls).filter(|_| first.accept.movable) else {
+        // The proxies have agreed before they could know that a gateway is of an earlier release.
+        driver.pin();
+        isthmus_http::task::spawn(async move { driver.run(pin!(std::future::pending::<()>())).await });
+        return CurrentPath::new(leg, false);
+    };
+    let path = CurrentPath::new(leg, true);
+    let mut mover = Mover {
+        worker: Rc::clone(worker),
+        opener: LegOpener::new(key, first),
+        path: path.clone(),
+        previous: None,
+        losses: 0,
+        losses_since: Instant::now(),
+    };
+    // A drain waits for the delivery of an upload's last bytes, but not for the connections of a pool.
+    let in_flight = first.is_opaque.then(|| worker.shared.in_flight.enter());
+    isthmus_http::task::spawn(async move {
+        driver.run(pin!(mover.run(&driver))).await;
+        drop(driver);
+        drop(in_flight);
+    });
+    path
+}
+
+struct Mover {
+    worker: Rc<Worker>,
+    opener: LegOpener,
+    path: CurrentPath,
+    /// The leg before a handover, which matters until both ends have read it.
+    previous: Option<PathWatch>,
+    losses: u32,
+    losses_since: Instant,
+}
+
+impl Mover {
+    /// Returns when the stream must be reset.
+    async fn run(&mut self, driver: &Driver) {
+        loop {
+            self.previous.take_if(|_| driver.stream().is_settled());
+            self.trouble(driver).await;
+            // It is boxed, because most streams never move.
+            if let Err(error) = Box::pin(self.relocate(driver)).await {
+                tracing::debug!(cluster = %self.opener.cluster, %error, "a connection is reset: it cannot be repaired");
+                return self.count(driver, Reason::Loss, "reset");
+            }
+            pause(driver, PAUSE_AFTER_MOVE).await;
+        }
+    }
+
+    /// Completes when there may be a reason to move.
+    async fn trouble(&self, driver: &Driver) {
+        let previous_fails = async {
+            match &self.previous {
+                Some(previous) => Box::pin(previous.clone().reaches(PathState::Suspect)).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = driver.leg_lost() => {}
+            () = self.path.watch().reaches(PathState::Draining) => {}
+            () = previous_fails => {}
+        }
+    }
+
+    fn reason(&self, driver: &Driver) -> Option<Reason> {
+        let current = self.path.watch();
+        let previous = self.previous.as_ref().filter(|_| !driver.stream().is_settled());
+        if driver.stream().needs_leg() {
+            Some(Reason::Loss)
+        } else if previous.into_iter().chain([&current]).any(|leg| leg.has_reached(PathState::Suspect)) {
+            Some(Reason::Silence)
+        } else {
+            current.has_reached(PathState::Draining).then_some(Reason::Drain)
+        }
+    }
+
+    /// Returns when the stream has moved, or has no reason to move any more.
+    async fn relocate(&mut self, driver: &Driver) -> Result<(), LegError> {
+        let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
+        let mut silent_since = None;
+        let mut failed = None;
+        while let Some(reason) = self.reason(driver) {
+            silent_since = (reason != Reason::Drain).then(|| silent_since.unwrap_or_else(Instant::now));
+            // A leg that is only silent may recover, and its gateway decides how long it waits.
+            let deadline = silent_since.filter(|_| reason == Reason::Loss).map(|since| since + REPAIR_TIMEOUT);
+            let Some(gateway) = self.gateway(reason, failed) else {
+                let has_news = || self.reason(driver) != Some(reason) || self.gateway(reason, None).is_some();
+                let news = self.worker.shared.path_updates.wait_until(has_news);
+                match deadline {
+                    Some(deadline) => timeout_at(deadline, news).await.or(Err(LegError::NoPath))?,
+                    None => tokio::select! {
+                        () = news => {}
+                        () = driver.leg_lost() => {}
+                    },
+                }
+                continue;
+            };
+            let Err(error) = self.attempt(driver, gateway, reason).await else {
+                return if reason == Reason::Loss { self.record_loss() } else { Ok(()) };
+            };
+            tracing::debug!(cluster = %self.opener.cluster, %gateway, %error, "a connection has not got a new leg");
+            failed = Some(gateway);
+            let is_refused = matches!(error, LegError::Refused(_));
+            match deadline {
+                Some(deadline) if is_refused || Instant::now() >= deadline => return Err(error),
+                Some(_) => tokio::time::sleep(backoff.next()).await,
+                None => pause(driver, if is_refused { PAUSE_AFTER_REFUSAL } else { backoff.next() }).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a local gateway whose path works, and if possible not the gateway that has just failed.
+    fn gateway(&self, reason: Reason, failed: Option<SocketAddr>) -> Option<SocketAddr> {
+        let worst = if reason == Reason::Loss { PathState::Overdue } else { PathState::Up };
+        let find = |excluded| self.worker.shared.gateway_to(&self.opener.cluster, excluded, worst);
+        find(failed).or_else(|| find(None))
+    }
+
+    async fn attempt(&mut self, driver: &Driver, gateway: SocketAddr, reason: Reason) -> Result<(), LegError> {
+        let wanted = if reason == Reason::Drain { Move::Handover } else { Move::Repair };
+        let position = driver.stream().position(wanted);
+        let leg = self.opener.open(&self.worker.shared, gateway, position).await?;
+        let is_adopted = driver.adopt(leg.socket, leg.number, leg.kind, leg.received);
+        self.previous = Some(self.path.replace(leg.path));
+        let result = match leg.kind {
+            _ if !is_adopted => "reset",
+            Move::Handover => "handover",
+            Move::Repair => "repair",
+        };
+        self.count(driver, reason, result);
+        Ok(())
+    }
+
+    fn record_loss(&mut self) -> Result<(), LegError> {
+        if self.losses_since.elapsed() > LOSS_WINDOW {
+            self.losses_since = Instant::now();
+            self.losses = 0;
+        }
+        self.losses += 1;
+        if self.losses > MAX_LOSSES { Err(LegError::TooManyLosses) } else { Ok(()) }
+    }
+
+    fn count(&self, driver: &Driver, reason: Reason, result: &str) {
+        // Pools drop their idle connections when a path fails, and nobody cares what becomes of those.
+        if !driver.is_released() {
+            let labels = [self.opener.cluster.as_str(), reason.label(), result];
+            self.worker.telemetry.borrow().metrics.moves.with_label_values(&labels).inc();
+        }
+    }
+}
+
+/// Waits for some time, or until the leg is lost.
+async fn pause(driver: &Driver, time: Duration) {
+    let _ = timeout(time, driver.leg_lost()).await;
+}

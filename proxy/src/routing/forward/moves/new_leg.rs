@@ -1,0 +1,109 @@
+//! Opens a further leg of a stream. Both gateways check it as they check any stream, and the two proxies prove their key.
+
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+
+use isthmus_core::{model::ConnectionPool, name::ClusterName};
+use isthmus_http::{ReadAhead, Transport};
+use isthmus_wire::{
+    frame::Kind,
+    movable::{Move, Position, StreamKey},
+    tunnel::{Header, OpenResponse, Reason, ResumeResponse, open_response::Outcome},
+};
+use tokio::{io::AsyncWriteExt, time::timeout};
+
+use super::FirstLeg;
+use crate::{
+    upstream::{connect::GATEWAY_CONNECT_TIMEOUT, lifetime, path::LegPath, preface::read_frame},
+    worker::Shared,
+};
+
+/// Limit for the answers of the gateways and the server, beyond [`ANSWER_RTTS`] round trips.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
+const ANSWER_RTTS: u32 = 3;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LegError {
+    /// Every other way would give the same answer.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Failed(#[from] io::Error),
+    #[error("no local gateway has a usable path to the cluster")]
+    NoPath,
+    #[error("it loses one leg after the other")]
+    TooManyLosses,
+}
+
+/// A leg that the server has adopted.
+pub(super) struct NewLeg {
+    pub(super) socket: Box<dyn Transport>,
+    pub(super) number: u64,
+    pub(super) kind: Move,
+    /// The number of bytes that the server has.
+    pub(super) received: u64,
+    pub(super) path: LegPath,
+}
+
+pub(super) struct LegOpener {
+    pub(super) cluster: ClusterName,
+    key: StreamKey,
+    header: Header,
+    settings: Option<Arc<ConnectionPool>>,
+    /// Each attempt has a number of its own, so that the server can tell a late attempt from the newest one.
+    number: u64,
+}
+
+impl LegOpener {
+    pub(super) fn new(key: StreamKey, first: &FirstLeg<'_>) -> Self {
+        let header = Header {
+            endpoint_id: first.accept.endpoint_id.clone(),
+            replica: first.accept.replica,
+            opaque: first.is_opaque,
+            avoid: Vec::new(),
+            ..first.header.clone()
+        };
+        Self { cluster: first.key.cluster.clone(), key, header, settings: first.key.settings.clone(), number: 0 }
+    }
+
+    pub(super) async fn open(
+        &mut self,
+        shared: &Shared,
+        gateway: SocketAddr,
+        position: Position,
+    ) -> Result<NewLeg, LegError> {
+        self.number += 1;
+        let header = Header { resume: Some(self.key.request(self.number, position)), ..self.header.clone() };
+        let limit = ANSWER_TIMEOUT + shared.path_updates.rtt(gateway, &self.cluster) * ANSWER_RTTS;
+        timeout(limit, self.exchange(shared, gateway, &header)).await.map_err(io::Error::from)?
+    }
+
+    async fn exchange(&self, shared: &Shared, gateway: SocketAddr, header: &Header) -> Result<NewLeg, LegError> {
+        let signed = shared.connector.sign_header(header).ok_or_else(|| failed("there is no gateway credential"))?;
+        let connecting = timeout(GATEWAY_CONNECT_TIMEOUT, shared.network().connect(gateway));
+        let socket = connecting.await.map_err(io::Error::from)??;
+        socket.set_nodelay(true)?;
+        lifetime::set_keepalive(&socket, self.settings.as_deref());
+        let mut socket = ReadAhead::new(socket);
+        socket.write_all(&signed).await?;
+        let answer: OpenResponse = read_frame(&mut socket, Kind::OpenResponse).await?;
+        let accept = match answer.outcome {
+            Some(Outcome::Accept(accept)) if accept.movable => accept,
+            Some(Outcome::Refuse(refuse)) => {
+                let is_final = matches!(refuse.reason(), Reason::NoEndpoint | Reason::NotExported | Reason::Forbidden);
+                return Err(if is_final { LegError::Refused(refuse.detail) } else { failed(&refuse.detail) });
+            }
+            _ => return Err(failed("the gateway is of an earlier release")),
+        };
+        let response: ResumeResponse = read_frame(&mut socket, Kind::ResumeResponse).await?;
+        if !response.refusal.is_empty() {
+            return Err(LegError::Refused(response.refusal));
+        }
+        let kind = self.key.verify_response(self.number, &response).ok_or_else(|| failed("the response is forged"))?;
+        let path = LegPath::new(&shared.path_updates, gateway, &self.cluster, &accept.tunnel);
+        Ok(NewLeg { socket: Box::new(socket), number: self.number, kind, received: response.received, path })
+    }
+}
+
+fn failed(reason: &str) -> LegError {
+    LegError::Failed(io::Error::other(reason))
+}

@@ -1,0 +1,127 @@
+//! Both ends of a stream with their drivers, on pipes and in virtual time.
+
+use std::{future::pending, io::ErrorKind, pin::pin, rc::Rc, time::Duration};
+
+use isthmus_http::{Transport, task::spawn};
+use isthmus_wire::movable::{Move, Position, StreamKey};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
+    task::LocalSet,
+    time::{sleep, timeout},
+};
+
+use super::{Channel, Driver, KeptBytes, Registry, Role};
+
+struct End {
+    channel: Channel<DuplexStream>,
+    driver: Rc<Driver>,
+}
+
+fn start(socket: DuplexStream, role: Role) -> End {
+    let mut channel = Channel::agree(socket, KeptBytes::default());
+    let driver = Rc::new(channel.start(role).unwrap());
+    let running = Rc::clone(&driver);
+    spawn(async move { running.run(pin!(pending::<()>())).await });
+    End { channel, driver }
+}
+
+fn connected() -> (End, End) {
+    let (near, far) = duplex(1000);
+    (start(near, Role::Client), start(far, Role::Server))
+}
+
+fn change_leg(client: &Driver, server: &Driver, number: u64, wanted: Move) {
+    let (near, far) = duplex(1000);
+    let position = client.stream().position(wanted);
+    let kind = server.stream().decide(position).unwrap();
+    let received = server.stream().received();
+    assert!(server.adopt(Box::new(far), number, kind, position.received));
+    assert!(client.adopt(Box::new(near), number, kind, received));
+}
+
+async fn run(test: impl Future<Output = ()>) {
+    timeout(Duration::from_secs(60), LocalSet::new().run_until(test)).await.expect("a task was not woken");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_bytes_of_a_dropped_session_arrive_through_moves() {
+    run(async {
+        let (mut client, mut server) = connected();
+        let sent: Vec<_> = (0..100_000_u32).map(|index| (index % 251) as u8).collect();
+        client.channel.shutdown().await.unwrap();
+        server.channel.write_all(&sent).await.unwrap();
+        drop(server.channel);
+        let mut received = vec![0; 60_000];
+        for (number, part) in (1..).zip(received.chunks_mut(10_000)) {
+            client.channel.read_exact(part).await.unwrap();
+            change_leg(
+                &client.driver,
+                &server.driver,
+                number,
+                if number % 2 == 0 { Move::Handover } else { Move::Repair },
+            );
+        }
+        client.channel.read_to_end(&mut received).await.unwrap();
+        assert!(received == sent);
+        sleep(Duration::from_millis(1)).await;
+        assert_eq!([&client.driver, &server.driver].map(Rc::strong_count), [1, 1], "both tasks have ended");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_that_nobody_reads_is_handed_over_and_keeps_nothing() {
+    run(async {
+        let (client, mut server) = connected();
+        server.channel.write_all(b"session ticket").await.unwrap();
+        change_leg(&client.driver, &server.driver, 1, Move::Handover);
+        sleep(Duration::from_secs(3)).await;
+        assert!(client.driver.stream().is_settled());
+        assert_eq!(server.driver.stream().memory(), 0);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_is_neither_repaired_nor_taken_for_an_end() {
+    run(async {
+        let (mut client, mut server) = connected();
+        server.channel.write_all(b"go away").await.unwrap();
+        server.channel.reset();
+        drop(server.channel);
+        let mut received = vec![];
+        assert_eq!(client.channel.read_to_end(&mut received).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert_eq!(received, b"go away");
+        assert!(client.channel.shutdown().await.is_err());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_server_that_ignores_the_offer_gets_and_sends_plain_bytes() {
+    let (near, mut far) = duplex(64);
+    let mut channel = Channel::Offered(near, KeptBytes::default());
+    far.write_u16(0x1603).await.unwrap();
+    assert_eq!(channel.read_u16().await.unwrap(), 0x1603);
+    assert!(channel.start(Role::Client).is_none());
+    channel.write_u16(0x1703).await.unwrap();
+    assert_eq!(far.read_u16().await.unwrap(), 0x1703);
+}
+
+#[tokio::test]
+async fn a_leg_reaches_its_stream_only_once_and_only_with_the_key() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let socket = || std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    let key = StreamKey::derive(|_, _| Ok::<(), ()>(())).unwrap();
+    let request = |leg| key.request(leg, Position { received: 0, oldest: 0, hands_over: None });
+    let registry = Registry::default();
+    let registration = registry.register(key.clone());
+    let mut forged = request(1);
+    forged.leg = 9;
+    for (request, is_taken) in [(forged, false), (request(2), true), (request(2), false), (request(1), false)] {
+        assert_eq!(registry.deliver(&request, socket()).is_ok(), is_taken, "{request:?}");
+    }
+    assert_eq!(registration.next().await.number, 2);
+    drop(registration);
+    assert!(registry.deliver(&request(3), socket()).is_err());
+}

@@ -1,0 +1,62 @@
+//! The way that an inner connection takes now. It changes when the connection moves.
+
+use std::{cell::RefCell, net::SocketAddr, rc::Rc};
+
+use isthmus_core::name::ClusterName;
+
+use super::{PathChange, PathState, PathUpdates, PathWatch};
+
+/// The local gateway and the tunnel of one leg.
+pub(crate) struct LegPath {
+    gateway: SocketAddr,
+    tunnel: String,
+    watch: PathWatch,
+}
+
+impl LegPath {
+    pub(crate) fn new(updates: &PathUpdates, gateway: SocketAddr, cluster: &ClusterName, tunnel: &str) -> Self {
+        Self { gateway, tunnel: tunnel.to_owned(), watch: updates.watch(gateway, cluster, tunnel) }
+    }
+}
+
+/// The path of a connection's newest leg. Clones share it.
+#[derive(Clone)]
+pub(crate) struct CurrentPath {
+    leg: Rc<RefCell<LegPath>>,
+    can_move: bool,
+}
+
+impl CurrentPath {
+    pub(crate) fn new(leg: LegPath, can_move: bool) -> Self {
+        Self { leg: Rc::new(RefCell::new(leg)), can_move }
+    }
+
+    /// A connection that can move outlives its tunnel, so its requests see a lost tunnel only as silent.
+    pub(crate) fn state(&self) -> PathState {
+        let state = self.leg.borrow().watch.state();
+        if self.can_move { state.min(PathState::Suspect) } else { state }
+    }
+
+    pub(crate) fn is_loss_free(&self) -> bool {
+        self.leg.borrow().watch.is_loss_free()
+    }
+
+    pub(crate) fn gateway(&self) -> SocketAddr {
+        self.leg.borrow().gateway
+    }
+
+    pub(crate) fn is_affected_by(&self, change: &PathChange, cluster: &ClusterName) -> bool {
+        let leg = self.leg.borrow();
+        change.affects(leg.gateway, cluster, &leg.tunnel)
+    }
+
+    /// Watches the present leg, also after the connection has left it.
+    pub(crate) fn watch(&self) -> PathWatch {
+        self.leg.borrow().watch.clone()
+    }
+
+    /// Returns the watch of the leg before.
+    pub(crate) fn replace(&self, leg: LegPath) -> PathWatch {
+        self.leg.replace(leg).watch
+    }
+}
