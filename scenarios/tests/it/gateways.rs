@@ -1,5 +1,6 @@
 //! Two gateways per cluster, on either side of a link: if one dies, no idempotent request fails; if one is restarted
-//! for an upgrade, no request fails at all. us-west depends on us-east, so there is no other cluster to fail over to.
+//! for an upgrade, no request fails at all. Open connections survive both. us-west depends on us-east, so
+//! there is no other cluster to fail over to.
 
 mod open_connections;
 
@@ -25,7 +26,7 @@ const DEBUG_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
 const MAX_STREAM_LATENCY: Duration = Duration::from_millis(500 * DEBUG_FACTOR as u64);
 /// Maximum latency in addition to that of the control load.
 const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
-/// Open connections survive for this long at a draining gateway.
+/// A draining gateway closes its streams after this time.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,8 +173,16 @@ fn assert_none_failed(scenario: &str, what: &str, samples: &[Sample]) {
     );
 }
 
+/// Opens connections of which some pass the second gateway of a cluster.
+async fn open_connections(mesh: &RunningMesh, cluster: &str) -> OpenConnections {
+    wait_for_sidecars(mesh, cluster).await;
+    let open_streams = async || metric_sum(mesh, cluster, "gateway-2", "isthmus_gateway_streams_open").await;
+    OpenConnections::open(mesh.client_proxy("us-west"), open_streams).await
+}
+
 async fn one_dies(mesh: &RunningMesh, cluster: &str, side: &str) {
     let scenario = format!("a gateway of {side} dies");
+    let connections = open_connections(mesh, cluster).await;
     let traffic = Traffic::start(mesh).await;
     mesh.kill(cluster, &["gateway-2"]).await;
     let killed_at = traffic.streams.now();
@@ -183,60 +192,32 @@ async fn one_dies(mesh: &RunningMesh, cluster: &str, side: &str) {
     wait_for_all_tunnels(mesh, cluster).await;
     let mut result = traffic.finish().await;
     result.print(&scenario);
-    // Streams that were open when the gateway died are lost with it; later ones must succeed.
+    connections.assert_survived(&scenario).await;
+    // Streams that were in their handshake when the gateway died are lost with it; later ones must succeed.
     result.streams.retain(|(due, duration)| *due >= killed_at || duration.is_ok());
     result.assert_no_failures(&scenario);
 }
 
 async fn one_is_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
     let scenario = format!("a gateway of {side} is restarted");
-    wait_for_sidecars(mesh, cluster).await;
-    let open_streams = async || metric_sum(mesh, cluster, "gateway-2", "isthmus_gateway_streams_open").await;
-    let connections = OpenConnections::open(mesh.client_proxy("us-west"), open_streams).await;
+    let connections = open_connections(mesh, cluster).await;
     let traffic = Traffic::start(mesh).await;
-    let (requested_at, before) = (connections.now(), streams_closed_at_drain(mesh, peer(cluster)).await);
+    let before = streams_closed_at_drain(mesh, peer(cluster)).await;
     mesh.restart(cluster, &["gateway-2"]).await;
-    let duration = connections.now() - requested_at;
     wait_for_all_tunnels(mesh, cluster).await;
     traffic.wait_for_seconds(2).await;
-    let (result, connections) = (traffic.finish().await, connections.finish().await);
-    let after = wait_for_closed_streams(mesh, peer(cluster), before + connections.closed.len()).await;
+    let result = traffic.finish().await;
     result.print(&scenario);
-    let closed_after: Vec<_> = connections.closed.iter().map(|(_, at)| at.saturating_sub(requested_at)).collect();
-    println!(
-        "{scenario}: ready after {duration:?}; {} open connections survived, {} were closed after {:?} to {:?}, {} counted \
-         by peers",
-        connections.survived.len(),
-        connections.closed.len(),
-        closed_after.iter().min().unwrap_or(&Duration::ZERO),
-        closed_after.iter().max().unwrap_or(&Duration::ZERO),
-        after - before,
-    );
+    connections.assert_survived(&scenario).await;
     result.assert_no_failures(&scenario);
     assert_none_failed(&scenario, "POSTs", &result.posts);
-    assert!(
-        closed_after.iter().all(|at| *at >= DRAIN_DEADLINE),
-        "{scenario}: connections were closed before the deadline: {closed_after:?}"
-    );
-    for kind in ["tcp", "websocket"] {
-        assert!(
-            connections.closed.iter().any(|(closed_kind, _)| *closed_kind == kind),
-            "{scenario}: no {kind} connection was closed: {connections:?}"
-        );
-    }
-    // A larger number would include HTTP connections that were not handed over.
-    assert_eq!(after - before, connections.closed.len(), "{scenario}: counted by the peers");
-    let expected = format!("streams={}", connections.closed.len());
-    assert!(
-        drain_log_line(mesh, cluster).contains(&expected),
-        "{scenario}: {expected} in {}",
-        drain_log_line(mesh, cluster)
-    );
+    assert_eq!(streams_closed_at_drain(mesh, peer(cluster)).await, before, "{scenario}: streams were not handed over");
 }
 
-/// Restarts both gateways one after the other, as an upgrade does, without open connections.
+/// Restarts both gateways one after the other, as an upgrade does.
 async fn both_are_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
     let scenario = format!("both gateways of {side} are restarted, one after the other");
+    let connections = open_connections(mesh, cluster).await;
     let traffic = Traffic::start(mesh).await;
     let before = streams_closed_at_drain(mesh, peer(cluster)).await;
     let requested_at = std::time::Instant::now();
@@ -246,6 +227,7 @@ async fn both_are_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
     let result = traffic.finish().await;
     result.print(&scenario);
     println!("{scenario}: ready after {duration:?}");
+    connections.assert_survived(&scenario).await;
     result.assert_no_failures(&scenario);
     assert_none_failed(&scenario, "POSTs", &result.posts);
     assert_eq!(
@@ -304,23 +286,4 @@ async fn metric_sum(mesh: &RunningMesh, cluster: &str, process: &str, metric: &s
     let metrics = mesh.metrics(cluster, process).await;
     let series = metrics.lines().filter(|line| line.split(['{', ' ']).next() == Some(metric));
     series.filter_map(|line| line.rsplit_once(' ')?.1.parse::<usize>().ok()).sum()
-}
-
-/// Waits until that number reaches `least`. A peer may count a closed stream later than the client notices it.
-async fn wait_for_closed_streams(mesh: &RunningMesh, cluster: &str, minimum: usize) -> usize {
-    eventually(&format!("the gateways of {cluster} have counted"), TIMEOUT, || async {
-        let count = streams_closed_at_drain(mesh, cluster).await;
-        anyhow::ensure!(count >= minimum, "{count} of {minimum}");
-        Ok(())
-    })
-    .await;
-    streams_closed_at_drain(mesh, cluster).await
-}
-
-/// Returns the last log line of a cluster's second gateway about the end of its drain.
-fn drain_log_line(mesh: &RunningMesh, cluster: &str) -> String {
-    let log = mesh.state.log_file(&mesh.cluster(cluster).name, "gateway-2");
-    let text = std::fs::read_to_string(log).expect("the gateway has a log");
-    let line = text.lines().rfind(|line| line.contains("drain deadline reached"));
-    line.unwrap_or("no such line").to_owned()
 }

@@ -21,8 +21,8 @@ use tokio_tungstenite::{client_async, tungstenite::Message};
 
 /// The service that all connections lead to.
 const ECHO: &str = "echo.bookinfo.svc.clusterset.local";
-/// Interval between messages on an open connection.
-const MESSAGE_INTERVAL: Duration = Duration::from_millis(50);
+/// Interval between messages on an open connection. A pause may be this much longer than it is measured.
+const MESSAGE_INTERVAL: Duration = Duration::from_millis(if cfg!(debug_assertions) { 100 } else { 10 });
 /// A connection counts as lost if a reply takes longer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most connections that a sidecar keeps to a service of another cluster.
@@ -35,18 +35,8 @@ const WARM_CONNECTIONS: usize = 2;
 
 /// Open connections.
 pub struct OpenConnections {
-    started_at: Instant,
     stop: Arc<AtomicBool>,
-    connections: Vec<(&'static str, JoinHandle<Option<Instant>>)>,
-}
-
-/// What became of the open connections.
-#[derive(Debug)]
-pub struct ConnectionResults {
-    /// Connections that survived, by kind.
-    pub survived: Vec<&'static str>,
-    /// Connections that were closed, by kind, and when.
-    pub closed: Vec<(&'static str, Duration)>,
+    connections: Vec<(&'static str, JoinHandle<anyhow::Result<Duration>>)>,
 }
 
 impl OpenConnections {
@@ -65,25 +55,21 @@ impl OpenConnections {
         for socket in open_through_gateway(async || websocket(proxy).await, &streams).await {
             connections.push(("websocket", tokio::spawn(echo_until_stopped(socket, Arc::clone(&stop)))));
         }
-        Self { started_at: Instant::now(), stop, connections }
+        Self { stop, connections }
     }
 
-    /// Time since they were opened.
-    pub fn now(&self) -> Duration {
-        self.started_at.elapsed()
-    }
-
-    /// Closes the surviving ones.
-    pub async fn finish(self) -> ConnectionResults {
+    /// Checks that all have survived, and prints the longest time that an echo has taken.
+    pub async fn assert_survived(self, scenario: &str) {
         self.stop.store(true, Ordering::Relaxed);
-        let mut results = ConnectionResults { survived: vec![], closed: vec![] };
+        let count = self.connections.len();
+        let mut pause = Duration::ZERO;
         for (kind, task) in self.connections {
             match task.await.expect("the task does not panic") {
-                Some(at) => results.closed.push((kind, at - self.started_at)),
-                None => results.survived.push(kind),
+                Ok(slowest) => pause = pause.max(slowest),
+                Err(error) => panic!("{scenario}: a {kind} connection broke: {error:#}"),
             }
         }
-        results
+        println!("{scenario}: {count} open connections survived; the longest pause was {pause:?}");
     }
 }
 
@@ -107,16 +93,16 @@ trait EchoConnection: Send + 'static {
     fn echo_once(&mut self) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// Exchanges messages until stopped or until the connection fails; then returns the time.
-async fn echo_until_stopped(mut connection: impl EchoConnection, stop: Arc<AtomicBool>) -> Option<Instant> {
+/// Exchanges messages until stopped, and returns the time of the slowest exchange.
+async fn echo_until_stopped(mut connection: impl EchoConnection, stop: Arc<AtomicBool>) -> anyhow::Result<Duration> {
+    let mut slowest = Duration::ZERO;
     while !stop.load(Ordering::Relaxed) {
-        let result = tokio::time::timeout(REPLY_TIMEOUT, connection.echo_once()).await;
-        if !result.is_ok_and(|result| result.is_ok()) {
-            return Some(Instant::now());
-        }
         tokio::time::sleep(MESSAGE_INTERVAL).await;
+        let sent_at = Instant::now();
+        tokio::time::timeout(REPLY_TIMEOUT, connection.echo_once()).await??;
+        slowest = slowest.max(sent_at.elapsed());
     }
-    None
+    Ok(slowest)
 }
 
 struct Tcp(TcpStream);

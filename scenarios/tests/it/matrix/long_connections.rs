@@ -18,18 +18,18 @@ use crate::matrix::{
 const STALLED_READERS: usize = 32;
 
 /// A connection that sends during an event, and one that is idle.
-struct Connections {
-    busy: EchoConnection,
+pub struct Connections {
+    pub busy: EchoConnection,
     idle: EchoConnection,
 }
 
 impl Connections {
-    async fn open(test: &TestMesh) -> Self {
+    pub async fn open(test: &TestMesh) -> Self {
         Self { busy: EchoConnection::open(test).await, idle: EchoConnection::open(test).await }
     }
 
     /// Checks that both go on. The busy one must have sent.
-    async fn assert_alive(mut self) -> String {
+    pub async fn assert_alive(&mut self) -> String {
         self.busy.expect_echo().await;
         self.idle.send().await;
         self.idle.expect_echo().await;

@@ -6,6 +6,7 @@ use isthmus_localmesh::wan::settings::{LinkChange, UdpPolicy};
 
 use crate::{
     matrix::{
+        long_connections::Connections,
         measurement::{Measurement, MeasurementResult},
         network::{FALLBACK, NEAREST},
         scenario::Results,
@@ -38,10 +39,13 @@ fn assert_served_by_nearest(result: &MeasurementResult, from: Duration, to: Dura
 /// UDP is dropped under load, and later passes again: the cluster keeps its traffic throughout.
 pub async fn udp_dies(test: &TestMesh) -> Results {
     let measurement = Measurement::ratings(test).await;
+    let mut connections = Connections::open(test).await;
     let event_at = measurement.now();
     block_udp(test);
+    connections.busy.send().await;
     test.wait_for_transport(CLIENT_CLUSTER, NEAREST, "tcp").await;
     let moved_at = measurement.now();
+    connections.assert_alive().await;
     // Longer than a cluster without a path keeps its share.
     measurement.run_for(4).await;
     let healed_at = measurement.now();
@@ -49,6 +53,8 @@ pub async fn udp_dies(test: &TestMesh) -> Results {
     test.wait_for_transport(CLIENT_CLUSTER, NEAREST, "quic").await;
     let returned_after = measurement.now() - healed_at;
     measurement.run_for(1).await;
+    connections.busy.send().await;
+    connections.assert_alive().await;
     let result = measurement.finish().await.assert_unharmed();
     let moved_after = moved_at - event_at;
     assert!(moved_after < MAX_FALLBACK_DELAY + result.stall, "TCP was reported after {moved_after:?}");
@@ -102,18 +108,23 @@ pub async fn transit(test: &TestMesh) -> Results {
     // Without a policy, the cluster that gives transit would be the nearer one.
     test.apply_policy(CLIENT_CLUSTER, &format!("  tiers: [{{clusters: [{NEAREST}]}}]\n")).await;
     let measurement = Measurement::ratings(test).await;
+    let mut connections = Connections::open(test).await;
     let event_at = measurement.now();
     test.mesh.cut(CLIENT_CLUSTER, NEAREST);
+    connections.busy.send().await;
     test.wait_for_transport(CLIENT_CLUSTER, NEAREST, "transit").await;
     let moved_after = measurement.now() - event_at;
     measurement.run_for(4).await;
     test.wait_until_served_by(NEAREST, 1.0).await;
+    connections.assert_alive().await;
     let settled_at = measurement.now();
     measurement.run_for(5).await;
     let healed_at = measurement.now();
     test.mesh.heal();
     test.wait_for_transport(CLIENT_CLUSTER, NEAREST, "quic").await;
     let returned_after = measurement.now() - healed_at;
+    connections.busy.send().await;
+    connections.assert_alive().await;
     let result = measurement.finish().await.assert_no_failures();
     assert_served_by_nearest(&result, settled_at, healed_at);
     let note = format!(
