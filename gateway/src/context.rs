@@ -16,6 +16,7 @@ use crate::{
     drain_gate::DrainGate,
     flow::budget::Budget,
     hash_tables::HashTables,
+    headroom::HeadroomGauge,
     metrics::Metrics,
     snapshot::SnapshotStore,
     transport::quic::{Listener, Quic},
@@ -31,8 +32,10 @@ pub struct Context {
     pub name: Arc<str>,
     /// The local cluster.
     pub cluster: ClusterName,
-    /// The zone of this gateway.
+    /// The zone in its configuration. [`Context::current_zone`] is the one that counts.
     pub zone: Arc<str>,
+    /// Its room for more streams.
+    pub headroom: Arc<HeadroomGauge>,
     /// A random number other than 0 that tells this process from an earlier one with the same name.
     pub process: u64,
     /// The address of the local federation member.
@@ -85,6 +88,13 @@ pub struct RelayedTunnel {
 }
 
 impl Context {
+    /// Returns the zone of the gateway's node if control knows it, and else the configured zone. Older versions of
+    /// Kubernetes do not tell a pod its zone.
+    #[must_use]
+    pub fn current_zone(&self) -> Arc<str> {
+        Arc::clone(self.snapshots.current().node_zone.as_ref().unwrap_or(&self.zone))
+    }
+
     /// Returns true if new streams are refused, because the gateway drains and its peers had time to learn it.
     #[must_use]
     pub fn refuses_streams(&self) -> bool {
@@ -122,6 +132,8 @@ pub struct Limits {
     pub handshakes: Slots,
     /// Streams that peers opened, on all tunnels together.
     pub streams: Arc<Semaphore>,
+    /// The permits with which `local` and `streams` each begin.
+    pub max_streams: usize,
     /// UDP flows of local proxies, by the proxy's address.
     pub local_flows: Slots,
     /// UDP flows that peers opened, by their cluster.
@@ -142,6 +154,12 @@ const MAX_FLOWS: usize = 4_096;
 const MAX_EDGE_CONNECTIONS: usize = 1_024;
 
 impl Limits {
+    /// Returns the part of the streams that is in use, in the direction that has more.
+    pub(crate) fn streams_in_use(&self) -> f64 {
+        let free = self.local.available_permits().min(self.streams.available_permits());
+        1.0 - free as f64 / self.max_streams.max(1) as f64
+    }
+
     /// Returns limits that stay within `open_files`, so that a full gateway refuses a stream with its reason and can still
     /// dial a tunnel. A quarter of the files is left for everything but streams.
     #[must_use]
@@ -158,6 +176,7 @@ impl Limits {
             edge: semaphore(edge),
             handshakes: Slots::new(256),
             streams: semaphore(streams),
+            max_streams: streams,
             local_flows: Slots::new(flows),
             remote_flows: Slots::new(flows),
             flow_idle_timeout: IDLE_TIMEOUT,

@@ -24,6 +24,7 @@
 //! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
 //! | [`reporting`] | probes, heartbeats, and reports to control |
 //! | [`path`], [`probes`], `demand`, [`selection`], [`throttling`], [`black_hole`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
+//! | [`headroom`] | whether the gateway has room for the streams of its zone |
 //! | [`findings`], [`dial_failure`] | what is wrong with a path, for people |
 //! | [`frame_reader`], [`refusal`] | frames and refusals on streams |
 
@@ -45,6 +46,7 @@ pub mod findings;
 pub mod flow;
 pub mod frame_reader;
 pub mod hash_tables;
+pub mod headroom;
 pub mod inbound;
 pub mod link_test;
 pub mod measurement;

@@ -53,6 +53,15 @@ pub struct Destination {
     pub header: Header,
 }
 
+impl Destination {
+    /// Returns the best zone for the remote gateway: that of the endpoint if it is known. Otherwise it is this gateway's
+    /// zone, which a cluster in the same region may have too.
+    pub(crate) fn preferred_zone<'a>(&'a self, own_zone: &'a str) -> &'a str {
+        let named = [self.header.endpoint_zone.as_str(), self.header.zone.as_str()];
+        named.into_iter().find(|zone| !zone.is_empty()).unwrap_or(own_zone)
+    }
+}
+
 /// A stream that the remote gateway accepted.
 pub struct OpenedStream {
     /// The stream.
@@ -116,7 +125,9 @@ impl Opening<'_> {
             !self.is_too_old(tunnel)
                 && tunnel.info.via().is_none_or(|via| self.context.snapshots.current().allows_transit(service, via))
         };
-        self.context.tunnels.pick(cluster, &self.tried, is_allowed, accepts_suspect)
+        let own_zone = self.context.current_zone();
+        let zone = self.destination.preferred_zone(&own_zone);
+        self.context.tunnels.pick_in_zone(cluster, zone, &self.tried, is_allowed, accepts_suspect)
     }
 
     /// Returns true if the stream is a UDP flow, and the peer would take its header for that of a TCP connection. The same
@@ -192,6 +203,9 @@ impl Opening<'_> {
                 self.context.tunnels.request_update();
             }
         })?;
+        if !tunnel.peer.zone.is_empty() && tunnel.peer.zone != accept.zone {
+            self.context.tunnels.seek_zone(&self.destination.cluster, &accept.zone);
+        }
         Ok(OpenedStream { stream, answer: self.answer_for_client(tunnel, accept)? })
     }
 

@@ -49,6 +49,8 @@ async fn send_updates(context: &Context, tcp: &mut TcpStream, version: u32) -> s
         let mut updates = changes(&sent, &now, local_draining);
         if version < 2 {
             updates.iter_mut().for_each(reduce_to_version_1);
+        } else {
+            updates.iter_mut().for_each(|update| add_zone(context, update));
         }
         updates.iter().try_for_each(|update| encode(update, &mut out)).map_err(std::io::Error::other)?;
         tcp.write_all(&out).await?;
@@ -61,6 +63,18 @@ async fn send_updates(context: &Context, tcp: &mut TcpStream, version: u32) -> s
             // Subscribers have nothing to send. Anything that they do send is ignored.
             read = tcp.read(&mut sink) => if read? == 0 { return Ok(()) },
         }
+    }
+}
+
+/// Adds what a sidecar needs to keep its streams in their zones.
+fn add_zone(context: &Context, update: &mut PathUpdate) {
+    if update.cluster.is_empty() {
+        update.zone = context.current_zone().to_string();
+        update.set_headroom(context.headroom.get());
+    } else if !update.tunnel.is_empty()
+        && let Ok(cluster) = update.cluster.parse()
+    {
+        update.zone = context.tunnels.zone_of(&cluster, &update.tunnel).unwrap_or_default();
     }
 }
 

@@ -73,6 +73,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
                 update_path_metrics(&context, &paths);
                 update_stream_metrics(&context);
                 context.budget.next_period();
+                context.headroom.sample(context.workers.busy_time(), context.limits.streams_in_use(), Instant::now());
             }
             Ok(()) = connectivity.changed() => {
                 let before = std::mem::replace(&mut last_seen, connectivity.borrow_and_update().clone());

@@ -122,6 +122,7 @@ impl Gateway {
                 name: common.name.as_str().into(),
                 cluster: common.cluster.clone(),
                 zone: common.locality.zone.as_str().into(),
+                headroom: Arc::default(),
                 process: fastrand::u64(1..),
                 member: config.member.as_str().into(),
                 identity,
@@ -238,7 +239,9 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let threads = Threads::start(config.workers()).map_err(Error::Threads)?;
     let gateway = Gateway::bind(&config, PORTS, identity.clone(), metrics, drain.clone(), threads)?;
     let _ = context.set(gateway.context.clone());
-    let hello = feed::Hello { role: feed::Role::Gateway, name: common.name.clone(), node: String::new() };
+    // The node is no key of the configuration file, because gateways of older releases would refuse that file.
+    let node = std::env::var("NODE_NAME").unwrap_or_default();
+    let hello = feed::Hello { role: feed::Role::Gateway, name: common.name.clone(), node };
     let cache = common.state_dir.join("feed");
     let (mut updates, reporter) = feed::subscribe(&identity, &config.control, hello, cache, drain.clone());
     let snapshots = gateway.context.snapshots.clone();

@@ -31,6 +31,8 @@ pub use self::udp_endpoints::UdpEndpoints;
 /// The configuration in force.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
+    /// The zone of the gateway's node.
+    pub node_zone: Option<Arc<str>>,
     /// The remote clusters.
     pub clusters: BTreeMap<ClusterName, Arc<RemoteCluster>>,
     /// The services. `exported` names the clusters that may use a service.
@@ -243,6 +245,9 @@ impl SnapshotStore {
                 Resource::Splits(splits) => drop(next.to_mut().splits.insert(splits.service.clone(), Arc::new(splits))),
                 Resource::TransitExclusion(exclusion) => {
                     drop(next.to_mut().transit_exclusions.insert(exclusion.service, Arc::new(exclusion.clusters)))
+                }
+                Resource::Node(node) if !node.locality.zone.is_empty() => {
+                    next.to_mut().node_zone = Some(node.locality.zone.into());
                 }
                 Resource::Heartbeat { ref statement } => {
                     match STANDARD.decode(statement) {

@@ -12,7 +12,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Instant,
 };
@@ -34,6 +34,11 @@ use crate::{
     probes::ProbeTracker,
     transport::{Transport, connection::Connection},
 };
+
+/// The longest name of a zone, which is the value of a label.
+pub(crate) const MAX_ZONE_LENGTH: usize = 63;
+/// A tunnel with this many streams is close to its own limit, whatever room its peer has.
+const MAX_PREFERRED_STREAMS: usize = 7_000;
 
 /// The identity and direction of a tunnel.
 #[derive(Clone, Debug)]
@@ -74,6 +79,8 @@ impl TunnelInfo {
 pub struct Peer {
     /// Its name.
     pub name: String,
+    /// Its zone; empty if that is not known.
+    pub zone: String,
     /// The highest protocol version that both gateways speak.
     pub version: u32,
     /// The number that it drew at its start. Gateways of version 1 have none.
@@ -124,6 +131,8 @@ pub struct Tunnel {
     lossy_at: Mutex<Option<Instant>>,
     /// True if the peer has said that it has lost no packets lately.
     pub(crate) is_peer_loss_free: AtomicBool,
+    /// True unless the peer has said that it is busy or full.
+    pub(crate) has_peer_room: AtomicBool,
     /// True if new streams use another transport than this one.
     pub(crate) is_superseded: AtomicBool,
     /// True while the tunnel has been silent for so long that another one should be dialled.
@@ -141,6 +150,15 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
+    /// Returns true if the peer is in this zone, and has room for the streams of that zone.
+    #[must_use]
+    pub fn is_preferred_for(&self, zone: &str) -> bool {
+        !zone.is_empty()
+            && self.peer.zone == zone
+            && self.has_peer_room.load(Ordering::Relaxed)
+            && self.streams() < MAX_PREFERRED_STREAMS
+    }
+
     /// Creates a tunnel of the current worker, whose hellos were exchanged at `now`.
     #[must_use]
     pub fn new(
@@ -155,6 +173,7 @@ impl Tunnel {
             lossy_at: Mutex::default(),
             // A peer of version 1 never tells.
             is_peer_loss_free: AtomicBool::new(!peer.is_version_1()),
+            has_peer_room: AtomicBool::new(true),
             credits: Credits::new(info.dialled),
             datagrams: Datagrams::default(),
             rtt_us: AtomicU64::new(0),

@@ -11,6 +11,7 @@ mod row;
 mod transit;
 mod update;
 mod views;
+mod zones;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -4,7 +4,7 @@
 //! several streams send at once shares a datagram. Between two threads it would be a system call and a context switch,
 //! which cost more than everything else that a gateway does for a small request.
 
-use std::{io, num::NonZeroUsize, sync::Arc, thread};
+use std::{io, num::NonZeroUsize, sync::Arc, thread, time::Duration};
 
 use tokio::{
     net::TcpStream,
@@ -69,6 +69,12 @@ impl Workers {
     #[must_use]
     pub fn first(&self) -> &Handle {
         &self.first
+    }
+
+    /// Returns the time for which the average worker has had work. It includes the time in which it waited for a core.
+    pub(crate) fn busy_time(&self) -> Duration {
+        let each = (0..self.count()).map(|index| self.nth(index).metrics().worker_total_busy_duration(0));
+        each.sum::<Duration>().div_f64(self.count() as f64)
     }
 
     /// Returns the worker at this index, which wraps around.

@@ -293,6 +293,11 @@ impl Snapshot {
         self.workloads.at(address)
     }
 
+    /// Returns the workload's zone; empty if it is not known.
+    pub(crate) fn zone(&self) -> &str {
+        &self.context.locality.zone
+    }
+
     /// Returns true if the workload's address is of IPv4.
     pub(crate) fn has_ipv4(&self) -> bool {
         self.context.common.address.is_ipv4()

@@ -233,7 +233,7 @@ impl Shared {
     }
 
     /// Returns one of the local gateways with the best path to the cluster, round robin, without the excluded one. Its
-    /// path is in the state `worst` or a better one.
+    /// path is in the state `worst` or a better one. Among equal paths, gateways in the workload's zone come first.
     pub(crate) fn gateway_to(
         &self,
         cluster: &ClusterName,
@@ -243,9 +243,9 @@ impl Shared {
         let snapshot = self.snapshot.load();
         let candidates = snapshot.mesh.as_ref()?.gateways.iter().filter(|gateway| Some(**gateway) != exclude);
         let mut paths: Vec<_> =
-            candidates.map(|gateway| (*gateway, self.path_updates.state(*gateway, cluster))).collect();
-        let best = paths.iter().map(|(_, state)| *state).min().filter(|best| *best <= worst)?;
-        paths.retain(|(_, state)| *state == best);
+            candidates.map(|gateway| (*gateway, self.path_updates.rank(*gateway, cluster, snapshot.zone()))).collect();
+        let best = paths.iter().map(|(_, rank)| *rank).min().filter(|(state, _)| *state <= worst)?;
+        paths.retain(|(_, rank)| *rank == best);
         let next = usize::try_from(self.next_gateway.fetch_add(1, Ordering::Relaxed)).unwrap_or_default();
         paths.get(next.checked_rem(paths.len())?).map(|(gateway, _)| *gateway)
     }

@@ -19,6 +19,7 @@
 //! | `components` | the mesh's own workloads and their release |
 //! | `clusterset` | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
 //! | `exposure` | the gateways' load balancers and advertised addresses |
+//! | `zones` | zones without a gateway, and Services that forward across zones |
 //! | `trust` | root certificates, and whether all namespaces and webhooks have them |
 //! | `coexistence` | the roots of a running Istio, while the mesh trusts them |
 //! | `certificates` | certificates that were not renewed, and the authority that signs |
@@ -65,6 +66,7 @@ mod selector;
 mod sidecar_startup;
 mod test_pod;
 mod trust;
+mod zones;
 
 use anyhow::{Result, bail};
 use isthmus_access::{json::full_name, target::MeshTarget};
@@ -138,6 +140,9 @@ async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Ve
         Some(installed) => {
             findings.extend(components::findings(installed));
             findings.extend(exposure::findings(&installed.exposure, facts.prerequisites.cloud()));
+            let nodes = facts.prerequisites.nodes.as_deref().unwrap_or_default();
+            let services = facts.prerequisites.services.as_deref().unwrap_or_default();
+            findings.extend(zones::findings(nodes, &installed.pods, services));
             findings.extend(clusterset::findings(&installed.clusterset, &installed.system));
             findings.extend(trust::findings(installed, clock::now()));
             findings.extend(coexistence::finding(&installed.config_map));

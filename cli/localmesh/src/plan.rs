@@ -105,7 +105,7 @@ pub struct ClusterPlan {
     pub network_mode: NetworkMode,
     /// Its region.
     pub region: String,
-    /// Its zones; control, the federation member and the gateways run in the first.
+    /// Its zones; control and the federation member run in the first, and the gateways are spread over all.
     pub zones: Vec<String>,
     /// Number of gateways; a witness has none.
     #[serde(default = "one_gateway")]
@@ -172,7 +172,7 @@ impl ClusterPlan {
         Locality { region: self.region.clone(), zone: zone.to_owned() }
     }
 
-    /// The zone of control, the federation member and the gateways.
+    /// The zone of control, the federation member and the first gateway.
     #[must_use]
     pub fn first_zone(&self) -> &str {
         self.zones.first().map_or("", String::as_str)

@@ -155,7 +155,8 @@ impl Progress {
         } else {
             vec![UNKNOWN; buckets::COUNT]
         };
-        let node = ((is_sidecar || role == Role::NodeProxy) && !node.is_empty()).then(|| format!("node/{node}"));
+        let needs_zone = is_sidecar || matches!(role, Role::NodeProxy | Role::Gateway);
+        let node = (needs_zone && !node.is_empty()).then(|| format!("node/{node}"));
         let scopes = [None, Some(identity.namespace())];
         let of_namespace =
             is_sidecar.then(|| [scopes.map(Telemetry::key), scopes.map(Filters::key), scopes.map(Security::key)]);

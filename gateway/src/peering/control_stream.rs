@@ -13,7 +13,7 @@ use isthmus_runtime::tls::{PeerRefused, VerifiedPeer};
 use isthmus_wire::{
     WIRE_VERSIONS,
     frame::{self, FrameError, Kind},
-    tunnel::{Goaway, ProbeResponse, TunnelHello, TunnelMessage, tunnel_message::Message},
+    tunnel::{Goaway, Headroom, ProbeResponse, TunnelHello, TunnelMessage, tunnel_message::Message},
 };
 
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
         connection::CloseCode,
         stream::{Halves, ReceiveHalf, SendHalf},
     },
-    tunnel::{Peer, Tunnel},
+    tunnel::{MAX_ZONE_LENGTH, Peer, Tunnel},
     tunnels::MAX_OFFERED,
 };
 
@@ -99,7 +99,7 @@ impl ControlStream {
             wire_max: *WIRE_VERSIONS.end(),
             cluster: context.cluster.to_string(),
             gateway: context.name.to_string(),
-            zone: context.zone.to_string(),
+            zone: context.current_zone().to_string(),
             process: context.process,
             hash_tables: true,
         };
@@ -115,7 +115,8 @@ impl ControlStream {
         }
         let version = hello.wire_max.min(*WIRE_VERSIONS.end());
         let process = (hello.process != 0).then_some(hello.process);
-        let peer = Peer { name: hello.gateway, version, process, has_hash_tables: hello.hash_tables };
+        let zone = if hello.zone.len() <= MAX_ZONE_LENGTH { hello.zone } else { String::new() };
+        let peer = Peer { name: hello.gateway, zone, version, process, has_hash_tables: hello.hash_tables };
         Ok(Hello { cluster: hello.cluster, peer })
     }
 
@@ -190,12 +191,19 @@ async fn read_all(
             Some(Message::Probe(probe)) => {
                 let congested = !tunnel.peer.is_version_1() && tunnel.is_congested.load(Ordering::Relaxed);
                 let loss_free = !tunnel.peer.is_version_1() && tunnel.is_loss_free(now);
-                tunnel.outbox.send_probe_response(ProbeResponse { sequence: probe.sequence, congested, loss_free });
+                let headroom = context.headroom.get().into();
+                tunnel.outbox.send_probe_response(ProbeResponse {
+                    sequence: probe.sequence,
+                    congested,
+                    loss_free,
+                    headroom,
+                });
             }
             Some(Message::ProbeResponse(response)) => {
                 tunnel.on_probe_answer(response.sequence, now);
                 tunnel.is_peer_congested.store(response.congested, Ordering::Relaxed);
                 tunnel.is_peer_loss_free.store(response.loss_free, Ordering::Relaxed);
+                tunnel.has_peer_room.store(response.headroom() == Headroom::Ample, Ordering::Relaxed);
             }
             Some(Message::Credit(credit)) => tunnel.credits.apply(&credit),
             Some(Message::Heartbeat(statement)) => {

@@ -25,6 +25,10 @@ use crate::{context::Context, dial_failure::DialFailure, transport::Transport, t
 
 /// The shortest and the longest delay before a tunnel is dialled again.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// How often a load balancer is dialled in a row to reach a gateway in one zone.
+const DIALS_FOR_ZONE: usize = 4;
+/// The shortest and the longest pause after these dials. The zone may have no gateway.
+const ZONE_DELAYS: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(1800));
 
 /// Dials every target until the drain begins. If a target is removed, its tunnels drain first, so that removing a load
 /// balancer or a node fails no request.
@@ -106,6 +110,8 @@ impl Dialler<'_> {
     async fn run(&mut self) {
         let Self { context, target, .. } = *self;
         let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
+        let mut zone_backoff = Backoff::new(ZONE_DELAYS.0, ZONE_DELAYS.1);
+        let mut misses = 0;
         // The tunnels to one name start with different addresses.
         for attempt in target.index.. {
             // A gateway of version 1 would refuse TCP. After its upgrade it dials new tunnels.
@@ -114,8 +120,19 @@ impl Dialler<'_> {
                 let _ = tokio::time::timeout(RETRY_DELAYS.1, context.tunnels.established(&target.cluster)).await;
             }
             match connect::dial(context, target, attempt).await {
+                Ok(established) if target.zone.as_ref().is_some_and(|zone| *zone != established.peer.zone) => {
+                    // The peer may have opened a stream on the tunnel already, so the tunnel drains.
+                    let session = Session::start(context, established, target.ids(&context.workers));
+                    session.tunnel().retire(Instant::now());
+                    tokio::spawn(session.run());
+                    misses = (misses + 1) % DIALS_FOR_ZONE;
+                    if misses == 0 {
+                        tokio::time::sleep(zone_backoff.next()).await;
+                    }
+                }
                 Ok(established) => {
                     backoff.reset();
+                    zone_backoff.reset();
                     self.start(established);
                 }
                 Err(error) => self.on_failure(&error),

@@ -1,6 +1,7 @@
 //! The tunnels of one remote cluster: which of them carry new streams, and the path that they form.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -57,6 +58,8 @@ pub(super) struct ClusterTunnels {
     pub(super) heartbeat: Option<Bytes>,
     /// True if the mesh is so large that the cluster gets only the tunnels that its streams can use.
     pub(super) follows_demand: bool,
+    /// The zones with endpoints to which a load balancer has not led by itself.
+    pub(super) sought_zones: BTreeSet<String>,
     demand: Demand,
     heartbeat_sent_at: Option<Instant>,
     /// Until this time the cluster needs no update, unless something happens on its tunnels.
@@ -80,6 +83,7 @@ impl ClusterTunnels {
             throttled: None,
             heartbeat: None,
             follows_demand: false,
+            sought_zones: BTreeSet::new(),
             demand: Demand::default(),
             heartbeat_sent_at: None,
             quiet_until: None,

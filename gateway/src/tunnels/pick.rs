@@ -36,6 +36,19 @@ impl Tunnels {
         is_allowed: impl Fn(&Tunnel) -> bool,
         accepts_suspect: bool,
     ) -> Option<Pick> {
+        self.pick_in_zone(cluster, "", tried, is_allowed, accepts_suspect)
+    }
+
+    /// As [`Tunnels::pick`], but among equally fit tunnels it prefers those to a gateway in `zone` that has room.
+    #[must_use]
+    pub fn pick_in_zone(
+        &self,
+        cluster: &ClusterName,
+        zone: &str,
+        tried: &[Arc<Tunnel>],
+        is_allowed: impl Fn(&Tunnel) -> bool,
+        accepts_suspect: bool,
+    ) -> Option<Pick> {
         let peers = self.0.clusters.lock();
         let peer = peers.get(cluster)?;
         let accepts_suspect = accepts_suspect && peer.state() != Some(State::Lost);
@@ -49,7 +62,7 @@ impl Tunnels {
             let was_tried = tried.iter().any(|other| other.peer.name == tunnel.peer.name);
             let detour = tunnel.info.via().map(|_| tunnel.rtt_us() / TRANSIT_RTT_STEP_US);
             let fitness = (tunnel.is_draining(), *health, tunnel.is_marked_suspect());
-            (fitness, was_tried, detour, tunnel.streams(), fastrand::u32(..))
+            (fitness, was_tried, detour, !tunnel.is_preferred_for(zone), tunnel.streams(), fastrand::u32(..))
         })?;
         Some(Pick { tunnel: Arc::clone(best), has_alternative: candidates.len() > 1 })
     }

@@ -14,6 +14,8 @@ pub(crate) struct DialPlan {
     pub(crate) addresses: GatewayAddresses,
     /// The most tunnels to each address that its streams can use.
     pub(crate) tunnels: usize,
+    /// The zones that each get one more tunnel.
+    pub(crate) zones: Vec<String>,
 }
 
 impl Tunnels {
@@ -30,7 +32,8 @@ impl Tunnels {
             };
             let udp = choose(&peer.addresses.udp, Transport::Quic);
             let tcp = choose(&peer.addresses.tcp, Transport::Tcp);
-            DialPlan { addresses: GatewayAddresses { udp, tcp }, tunnels: peer.useful_tunnels() }
+            let zones = if peer.is_unused() { vec![] } else { peer.sought_zones.iter().cloned().collect() };
+            DialPlan { addresses: GatewayAddresses { udp, tcp }, tunnels: peer.useful_tunnels(), zones }
         })
     }
 

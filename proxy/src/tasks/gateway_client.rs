@@ -120,6 +120,7 @@ fn apply(shared: &Shared, gateway: SocketAddr, update: &PathUpdate) {
     };
     tracing::debug!(%gateway, cluster = update.cluster, tunnel = update.tunnel, ?state, "path update");
     if update.cluster.is_empty() {
+        shared.path_updates.set_zone(gateway, &update.zone, update.headroom());
         return shared.path_updates.set_gateway(gateway, state, update.wire_max);
     }
     let Ok(cluster) = update.cluster.parse() else { return };

@@ -5,6 +5,7 @@ mod current;
 mod table;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use std::{
     collections::HashMap,

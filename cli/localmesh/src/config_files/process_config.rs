@@ -54,7 +54,10 @@ impl ConfigBuilder<'_> {
     /// Control, the federation member and the gateways include the cluster in their names, since other clusters see
     /// these names.
     fn system_common_section(&self, process: &Process) -> Value {
-        self.common_section(process, &process.full_name(), &self.cluster.locality(self.cluster.first_zone()))
+        let mut gateways = self.cluster.gateways().zip(self.cluster.zones.iter().cycle());
+        let gateway = gateways.find(|((name, _), _)| *name == process.name);
+        let zone = gateway.map_or(self.cluster.first_zone(), |(_, zone)| zone.as_str());
+        self.common_section(process, &process.full_name(), &self.cluster.locality(zone))
     }
 
     fn control_address(&self) -> SocketAddr {

@@ -97,7 +97,7 @@ fn snapshot(resources: Vec<Arc<Resource>>) -> SnapshotCache {
 fn expected(snapshot: &Snapshot, role: Role) -> BTreeMap<String, u64> {
     let is_for = |key: &str| match role {
         Role::Proxy => !key.starts_with("node/") || key == "node/n1",
-        Role::Gateway => !key.starts_with("node/") && !key.starts_with("failover/"),
+        Role::Gateway => (!key.starts_with("node/") || key == "node/n1") && !key.starts_with("failover/"),
         Role::NodeAgent => key == "trust" || key.starts_with("node-pod/n1/"),
         Role::NodeProxy => !key.starts_with("node") || key == "node/n1" || key.starts_with("node-pod/n1/"),
     };

@@ -196,7 +196,7 @@ env:
   {{- if eq .component "control" }}
   - {name: ISTHMUS_IMAGE, valueFrom: {configMapKeyRef: {name: isthmus, key: image}}}
   {{- end }}
-  {{- if or .proxy (eq .component "node") $isNodeProxy }}
+  {{- if or .proxy (eq .component "node") (eq .component "gateway") $isNodeProxy }}
   - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
   {{- end }}
   {{- if .proxy }}

@@ -55,6 +55,8 @@ pub(super) struct Target {
     pub(super) trust_domain: TrustDomain,
     pub(super) way: Way,
     pub(super) index: usize,
+    /// The zone in which the tunnel has to end; `None` for any.
+    pub(super) zone: Option<String>,
 }
 
 impl Target {
@@ -87,6 +89,7 @@ pub(super) fn wanted(context: &Context, snapshot: &Snapshot, routes: &BTreeSet<T
         trust_domain: cluster.trust_domain.clone(),
         way,
         index,
+        zone: None,
     };
     let mut targets = BTreeSet::new();
     for cluster in snapshot.clusters.values() {
@@ -94,7 +97,11 @@ pub(super) fn wanted(context: &Context, snapshot: &Snapshot, routes: &BTreeSet<T
         let count = plan.tunnels.min(tunnels_per_address(&context.workers));
         let over_quic = plan.addresses.udp.into_iter().map(Way::Quic);
         let over_tcp = plan.addresses.tcp.into_iter().map(Way::Tcp);
-        for way in over_quic.chain(over_tcp) {
+        let ways: Vec<_> = over_quic.chain(over_tcp).collect();
+        for (index, zone) in (tunnels_per_address(&context.workers)..).zip(plan.zones) {
+            targets.extend(ways.first().map(|way| Target { zone: Some(zone), ..target(cluster, way.clone(), index) }));
+        }
+        for way in ways {
             targets.extend((0..count).map(|index| target(cluster, way.clone(), index)));
         }
     }

@@ -216,6 +216,7 @@ async fn open_remote(
         port: called.port.into(),
         labels: selector.labels.into_iter().collect(),
         zone: selector.zone,
+        source_zone: shared.snapshot.load().zone().to_owned(),
         endpoint_id: called.state.pinned.as_ref().map(ToString::to_string).unwrap_or_default(),
         cluster: cluster.to_string(),
         affinity: candidates.hash.unwrap_or_default(),

@@ -201,6 +201,7 @@ impl StreamOpener {
         let mut header = self.header.clone();
         header.avoid.extend(self.remote_endpoints.ejected_ids(&self.key.cluster));
         header.deadline_ms = u32::try_from(answer_timeout.as_millis()).unwrap_or(u32::MAX);
+        header.source_zone = shared.snapshot.load().zone().to_owned();
         header.last_resort = is_last_resort;
         header.opaque = inner == InnerProtocol::Tcp;
         header.hash_table = self.hash_table(worker);

@@ -10,6 +10,7 @@ use std::{
 };
 
 use isthmus_core::name::ClusterName;
+use isthmus_wire::tunnel::Headroom;
 use tokio::sync::watch;
 
 /// The first protocol version whose gateways keep a silent tunnel open.
@@ -140,6 +141,9 @@ pub(super) struct GatewayEntry {
     status: Status,
     /// The highest protocol version that it has stated.
     version: u32,
+    /// Empty if it has stated none.
+    pub(super) zone: String,
+    pub(super) headroom: Headroom,
     pub(super) last_heard: Option<Instant>,
     paths: HashMap<ClusterName, PathEntry>,
 }
