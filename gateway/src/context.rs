@@ -19,6 +19,7 @@ use crate::{
     headroom::HeadroomGauge,
     metrics::Metrics,
     snapshot::SnapshotStore,
+    transfers::Transfers,
     transport::quic::{Listener, Quic},
     tunnel::Tunnel,
     tunnels::Tunnels,
@@ -54,6 +55,8 @@ pub struct Context {
     pub hash_tables: HashTables,
     /// Connects to the proxies of local pods.
     pub pod_dialer: Arc<PodDialer>,
+    /// The bytes of local callers.
+    pub transfers: Arc<Transfers>,
     /// Metric handles.
     pub metrics: Metrics,
     /// The drain of this process.

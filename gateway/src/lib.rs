@@ -25,6 +25,7 @@
 //! | [`reporting`] | probes, heartbeats, and reports to control |
 //! | [`path`], [`probes`], `demand`, [`selection`], [`throttling`], [`black_hole`], [`balance`], [`alpn`], [`congestion`] | decisions without I/O |
 //! | [`headroom`] | whether the gateway has room for the streams of its zone |
+//! | [`transfers`] | bytes by caller, service and cluster |
 //! | [`findings`], [`dial_failure`] | what is wrong with a path, for people |
 //! | [`frame_reader`], [`refusal`] | frames and refusals on streams |
 
@@ -67,6 +68,7 @@ pub mod shutdown;
 pub mod snapshot;
 pub mod stream;
 pub mod throttling;
+pub mod transfers;
 pub mod transit;
 pub mod transport;
 pub mod tunnel;

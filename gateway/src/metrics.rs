@@ -1,5 +1,5 @@
 //! The metrics of a gateway. Label values are states, outcomes and names of known clusters, never text from a peer, so
-//! their number is bounded.
+//! their number is bounded. Callers and services have a limit of their own.
 
 pub mod catalog;
 
@@ -15,6 +15,8 @@ pub struct Metrics {
     pub closed_at_drain: IntCounterVec,
     pub open_streams: IntGaugeVec,
     pub bytes: IntCounterVec,
+    pub caller_bytes: IntCounterVec,
+    pub zone_bytes: IntCounterVec,
     pub answer_seconds: HistogramVec,
     pub tunnels: IntGaugeVec,
     pub path_state: IntGaugeVec,
@@ -82,6 +84,8 @@ impl Metrics {
             closed_at_drain: catalog::STREAMS_CLOSED_AT_DRAIN.register(registry)?,
             open_streams: catalog::STREAMS_OPEN.register(registry)?,
             bytes: catalog::BYTES.register(registry)?,
+            caller_bytes: catalog::CALLER_BYTES.register(registry)?,
+            zone_bytes: catalog::ZONE_BYTES.register(registry)?,
             answer_seconds: catalog::ANSWER_SECONDS.with_buckets(buckets).register(registry)?,
             tunnels: catalog::TUNNELS.register(registry)?,
             path_state: catalog::PATH_STATE.register(registry)?,

@@ -197,12 +197,14 @@ impl Opening<'_> {
             }
         };
         let broken = |error| refuse(Reason::NoTunnel, &format!("{} broke: {error}", tunnel.info.id));
-        let (stream, accept) = answer.map_err(broken)?.inspect_err(|refused| {
+        let (mut stream, accept) = answer.map_err(broken)?.inspect_err(|refused| {
             if refused.reason() == Reason::Draining {
                 tunnel.mark_refusing();
                 self.context.tunnels.request_update();
             }
         })?;
+        stream.grants.meter = self.context.transfers.meter(header, &self.context.current_zone(), tunnel, &accept.zone);
+        stream.grants.meter.add_sent(self.first.len());
         if !tunnel.peer.zone.is_empty() && tunnel.peer.zone != accept.zone {
             self.context.tunnels.seek_zone(&self.destination.cluster, &accept.zone);
         }

@@ -83,7 +83,8 @@ async fn copy(
     to.write_all(&prefix).await?;
     stream.grants.on_consumed(&stream.tunnel, unread.len());
     drop((prefix, unread));
-    let sending = send::run(from, &mut stream.halves.send, stream.credit.as_ref(), &stream.tunnel);
+    let meter = stream.grants.meter.clone();
+    let sending = send::run(from, &mut stream.halves.send, stream.credit.as_ref(), &stream.tunnel, &meter);
     let receiving = receive::run(&mut stream.halves.receive, to, &mut stream.grants, &stream.tunnel);
     tokio::try_join!(sending, receiving).map(drop)
 }

@@ -19,6 +19,7 @@ use crate::{
     metrics::gauge_value,
     path::{State, TunnelHealth},
     probes::Pace,
+    transfers::take_overhead,
     transport::Transport,
     tunnels::{Connectivity, ConnectivityMap, PathDetails},
 };
@@ -35,6 +36,8 @@ const STALL_THRESHOLD: Duration = Duration::from_millis(175);
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest time between two reports of heartbeats, so that a large mesh does not wake control for each one.
 const HEARTBEAT_BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the overhead of the tunnels is reported.
+const OVERHEAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Updates the paths, and sends probes and heartbeats, until it is dropped.
 pub async fn update_paths(context: Context) {
@@ -65,6 +68,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
     let mut last_seen = ConnectivityMap::default();
     let mut reported_bytes = BTreeMap::new();
     let mut transports = BTreeMap::new();
+    let mut overhead_reported_at = Instant::now();
     loop {
         tokio::select! {
             _ = interval.tick() => {
@@ -91,8 +95,14 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
                 continue;
             }
         }
+        let mut transfers = context.transfers.take(&context.metrics);
+        if overhead_reported_at.elapsed() >= OVERHEAD_INTERVAL {
+            overhead_reported_at = Instant::now();
+            transfers.extend(take_overhead(&context.tunnels.all(), &context.current_zone()));
+        }
         send(Report {
             paths: path_reports(&context, &mut reported_bytes, Instant::now()),
+            transfers,
             refused: context.refusals.take(),
             certificate_expires_ms: to_unix_ms(context.identity.leaf().not_after),
             ..Report::default()

@@ -132,6 +132,7 @@ impl Gateway {
                 flow_counts: ConnectionCounts::default(),
                 hash_tables: HashTables::default(),
                 pod_dialer: Arc::default(),
+                transfers: Arc::default(),
                 metrics,
                 drain,
                 drain_gate: Arc::default(),

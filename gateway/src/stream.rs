@@ -15,6 +15,7 @@ use crate::{
         window::{MAX_WINDOW, Window},
     },
     frame_reader::{self, ReadError},
+    transfers::Meter,
     transport::{Transport, stream::Halves},
     tunnel::{StreamGuard, Tunnel, datagrams::Inbox},
 };
@@ -61,6 +62,8 @@ pub(crate) struct Grants {
     /// The id of the stream, if it has credits.
     stream_id: Option<u64>,
     window: Window,
+    /// Counts the stream's bytes if a local client has opened it.
+    pub(crate) meter: Meter,
     /// `None` for a UDP flow. It has no backlog, so it must not shrink the windows of other streams.
     activity: Option<Activity>,
     /// The tunnel and the id, while the peer still has to be told that this side reads no more. QUIC tells it by itself.
@@ -84,7 +87,7 @@ impl Stream {
         let stream_id = credit.as_ref().map(SendCredit::id);
         let needs_confirmation = tunnel.info.transport != Transport::Quic;
         let unconfirmed_end = stream_id.filter(|_| needs_confirmation).map(|id| (Arc::clone(tunnel), id));
-        let grants = Grants { stream_id, window, activity, unconfirmed_end };
+        let grants = Grants { stream_id, window, meter: Meter::default(), activity, unconfirmed_end };
         // A datagram can overtake the answer, so the inbox exists before the header is sent.
         let has_datagrams = is_flow && tunnel.info.transport == Transport::Quic;
         let inbox = stream_id.filter(|_| has_datagrams).map(|id| tunnel.datagrams.register(id, &tunnel.budget));
@@ -186,6 +189,7 @@ impl Grants {
     /// Records that the local reader took `bytes`.
     pub(crate) fn on_consumed(&mut self, tunnel: &Tunnel, bytes: usize) {
         tunnel.traffic.add_received(bytes);
+        self.meter.add_received(bytes);
         let Some(stream_id) = self.stream_id else { return };
         if let Some(activity) = &mut self.activity {
             tunnel.budget.count_active(activity);

@@ -18,7 +18,7 @@ use self::{
     tunnel_side::{Receiver, Sender},
     turn::Turn,
 };
-use crate::{context::Context, drain_gate::QUIET_PERIOD, stream::Stream, tunnel::Tunnel};
+use crate::{context::Context, drain_gate::QUIET_PERIOD, stream::Stream, transfers::Meter, tunnel::Tunnel};
 
 /// The reason for which a flow ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +82,8 @@ pub(crate) async fn run<L: LocalSide>(
     let tunnel = &*stream.tunnel;
     let open = context.metrics.udp.open_flows.with_label_values(&[L::DIRECTION, tunnel.info.cluster.as_str()]);
     open.inc();
+    // Payloads are counted whole, whether a datagram or the stream carries them.
+    let meter = std::mem::take(&mut stream.grants.meter);
     let sender = Sender::new(tunnel, stream.credit.as_ref(), &context.metrics.udp);
     let unread = std::mem::take(&mut stream.unread);
     let receiver = Receiver::new(tunnel, &mut stream.halves.receive, &mut stream.grants, stream.inbox.as_ref(), unread);
@@ -90,7 +92,7 @@ pub(crate) async fn run<L: LocalSide>(
         end = abort => end,
         () = slot.evicted() => End::Evicted,
         () = draining(context, tunnel) => End::Draining,
-        Err(end) = relay(context, &mut local, &sender, receiver) => end,
+        Err(end) = relay(context, &mut local, &sender, receiver, &meter) => end,
         Err(end) = sender.write_queue(&mut stream.halves.send) => end,
     };
     // A reset could overtake the answer, and the other gateway would then blame the tunnel.
@@ -118,6 +120,7 @@ async fn relay(
     local: &mut impl LocalSide,
     sender: &Sender<'_>,
     mut receiver: Receiver<'_>,
+    meter: &Meter,
 ) -> Result<Infallible, End> {
     let timeout = context.limits.flow_idle_timeout;
     let mut active_at = Instant::now();
@@ -129,10 +132,12 @@ async fn relay(
             payload = local.receive(context) => {
                 let payload = payload?;
                 sender.send(&payload);
+                meter.add_sent(payload.len());
                 payload.len()
             }
             payload = receiver.next(&context.metrics.udp) => {
                 let payload = payload?;
+                meter.add_received(payload.len());
                 local.deliver(context, &payload)?;
                 payload.len()
             }

@@ -35,6 +35,11 @@ metric_catalog! {
     STREAMS_CLOSED_AT_DRAIN: IntCounterVec = "isthmus_gateway_streams_closed_at_drain_total" { direction, cluster };
     /// Bytes of streams that were `sent` or `received` on tunnels.
     BYTES: IntCounterVec = "isthmus_gateway_bytes_total" { direction, cluster, way };
+    /// Bytes that local callers have `sent` or `received`. Beyond 1,000 combinations, caller and service are `other`.
+    CALLER_BYTES: IntCounterVec = "isthmus_gateway_caller_bytes_total" { caller, destination_service, cluster, way };
+    /// The same bytes, by whether the gateway of the `caller` or the `server` is in the `same` zone as the pod, in an
+    /// `other` zone, or in an `unknown` zone.
+    ZONE_BYTES: IntCounterVec = "isthmus_gateway_zone_bytes_total" { side, zone };
     /// Time until the remote gateway accepted a stream.
     ANSWER_SECONDS: HistogramVec = "isthmus_gateway_answer_seconds" { cluster };
     /// Requested UDP flows, with the outcomes of streams.

@@ -14,7 +14,7 @@ use tokio::{
     net::tcp,
 };
 
-use crate::{flow::credits::SendCredit, transport::stream::SendHalf, tunnel::Tunnel};
+use crate::{flow::credits::SendCredit, transfers::Meter, transport::stream::SendHalf, tunnel::Tunnel};
 
 /// The reading half of a local connection.
 pub(super) trait Source: AsyncRead + Unpin {
@@ -40,6 +40,7 @@ pub(super) async fn run(
     send: &mut SendHalf,
     credit: Option<&SendCredit>,
     tunnel: &Tunnel,
+    meter: &Meter,
 ) -> io::Result<()> {
     let mut turn = Turn::default();
     loop {
@@ -60,6 +61,7 @@ pub(super) async fn run(
             return finish(send, credit, tunnel).await;
         }
         tunnel.traffic.add_sent(piece.len());
+        meter.add_sent(piece.len());
         if let Some(credit) = credit {
             credit.spend(piece.len());
         }

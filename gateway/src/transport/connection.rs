@@ -21,6 +21,9 @@ use super::{
 };
 use crate::congestion::Signals;
 
+/// The bytes of the headers of IPv4 and UDP.
+const PACKET_HEADERS: u64 = 28;
+
 /// Why a gateway closes a connection. The values are QUIC error codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseCode {
@@ -51,6 +54,8 @@ pub struct Stats {
     pub answers: u64,
     /// Bytes that the peer has acknowledged, or that the kernel has taken.
     pub bytes_delivered: u64,
+    /// Bytes that were sent. Those of QUIC include retransmissions, and the headers of UDP and IPv4.
+    pub bytes_sent: u64,
     /// Bytes that arrived.
     pub bytes_received: u64,
     /// True if the network, and not a lack of data, limits the sending.
@@ -264,6 +269,7 @@ impl Connection {
                     answers: bytes_received,
                     bytes_received,
                     bytes_delivered: counters.sent.load(Ordering::Relaxed),
+                    bytes_sent: counters.sent.load(Ordering::Relaxed),
                     is_limited: counters.is_blocked.load(Ordering::Relaxed),
                     ..Stats::default()
                 }
@@ -285,6 +291,7 @@ fn quic_stats(connection: &quinn::Connection, signals: &Signals) -> Stats {
         ack_eliciting: of_streams.into_iter().chain(of_flow_control).sum(),
         answers: bytes_delivered,
         bytes_delivered,
+        bytes_sent: stats.udp_tx.bytes + stats.udp_tx.datagrams * PACKET_HEADERS,
         bytes_received: stats.udp_rx.bytes,
         is_limited: signals.is_limited(),
         sent_packets: stats.path.sent_packets,

@@ -50,12 +50,20 @@ pub struct Traffic {
     sent: AtomicU64,
     received: AtomicU64,
     recorded: Mutex<ByteCounts>,
+    /// The overhead that has been taken.
+    overhead: AtomicU64,
     alarm: Arc<Alarm>,
 }
 
 impl Traffic {
     pub(super) fn new(alarm: Arc<Alarm>) -> Self {
-        Self { sent: AtomicU64::new(0), received: AtomicU64::new(0), recorded: Mutex::default(), alarm }
+        Self {
+            sent: AtomicU64::new(0),
+            received: AtomicU64::new(0),
+            recorded: Mutex::default(),
+            overhead: AtomicU64::new(0),
+            alarm,
+        }
     }
 
     /// Counts bytes into the tunnel.
@@ -74,6 +82,13 @@ impl Traffic {
     #[must_use]
     pub fn total(&self) -> ByteCounts {
         ByteCounts { sent: self.sent.load(Ordering::Relaxed), received: self.received.load(Ordering::Relaxed) }
+    }
+
+    /// Returns the bytes since the last call that belong to no stream. `on_wire` is all that the connection has sent.
+    pub(crate) fn take_overhead(&self, on_wire: u64) -> u64 {
+        // Bytes of streams count before they leave, so the difference falls while a queue grows.
+        let overhead = on_wire.saturating_sub(self.total().sent);
+        overhead.saturating_sub(self.overhead.fetch_max(overhead, Ordering::Relaxed))
     }
 
     /// Returns the bytes since the last call.

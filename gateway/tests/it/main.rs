@@ -22,3 +22,4 @@ mod streams;
 mod support;
 mod udp;
 mod untrusted_clients;
+mod zones;
