@@ -6,6 +6,7 @@ use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 pub use self::address::{Address, InvalidAddress};
 use isthmus_core::{model::istio::Installation, statement::GatewayAddresses, telemetry::MeshConfig};
+use isthmus_dashboard::api::Prices;
 use isthmus_kubernetes::ApiServerConfig;
 use isthmus_runtime::config::Common;
 use serde::{Deserialize, Serialize};
@@ -104,11 +105,13 @@ impl Default for Istio {
 pub struct Dashboard {
     /// On Kubernetes, it is also served on the pod's address, to those who log in.
     pub https: bool,
+    /// What traffic between clusters costs.
+    pub prices: Prices,
 }
 
 impl Default for Dashboard {
     fn default() -> Self {
-        Self { https: true }
+        Self { https: true, prices: Prices::default() }
     }
 }
 

@@ -18,14 +18,15 @@ mod gauges;
 pub mod history;
 mod member_trust;
 mod store;
+mod transfers;
 
 use std::{sync::Arc, time::Duration};
 
 use isthmus_dashboard::{
     Dashboard, Error,
     api::{
-        ConfigObject, Event, Failover, Federation, Graph, Mesh, Range, Rollout, Scenario, Service, ServiceDetail,
-        Simulation, Trust,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Mesh, Prices, Range, Rollout, Scenario,
+        Service, ServiceDetail, Simulation, Trust,
     },
     series::Series,
 };
@@ -46,6 +47,7 @@ use crate::{config::Config, federation::exchange::Exchange, reconciler::Handle};
 pub struct Observer {
     reconciler: Handle,
     store: Store,
+    prices: Arc<Prices>,
     /// `None` until the state of the previous run is read.
     collector: Arc<Mutex<Option<Collector>>>,
     changes: watch::Sender<u64>,
@@ -62,7 +64,8 @@ impl Observer {
     ) -> Self {
         let state_dir = config.common.state_dir.clone();
         let store = Store::new(state_dir.join(store::DIRECTORY));
-        let observer = Self { reconciler, store, collector: Arc::default(), changes: watch::Sender::new(0) };
+        let prices = Arc::new(config.dashboard.prices.clone());
+        let observer = Self { reconciler, store, prices, collector: Arc::default(), changes: watch::Sender::new(0) };
         let (this, cluster, drain) = (observer.clone(), config.common.cluster.clone(), drain.clone());
         tasks.spawn(async move {
             if let Some(history) = history
@@ -144,6 +147,12 @@ impl Observer {
     /// Answers `GET graph`.
     pub async fn graph(&self) -> Result<Graph, Error> {
         self.answer(Dashboard::graph).await
+    }
+
+    /// Answers `GET traffic`.
+    pub async fn costs(&self, query: CostQuery) -> Result<Costs, Error> {
+        let prices = Arc::clone(&self.prices);
+        self.answer(move |dashboard| dashboard.costs(&query, &prices)).await?
     }
 
     /// Answers `GET events`.

@@ -8,7 +8,7 @@ use axum::{
 };
 use isthmus_dashboard::{
     Error,
-    api::{Range, Scenario},
+    api::{CostQuery, Range, Scenario},
 };
 use serde::Deserialize;
 
@@ -39,6 +39,7 @@ pub(super) fn routes(observer: Observer) -> Router {
         .route("/services", get(services))
         .route("/services/{*name}", get(service))
         .route("/graph", get(async |mesh: Mesh| json(mesh.graph().await)))
+        .route("/traffic", get(async |mesh: Mesh, query: Parsed<CostQuery>| json(mesh.costs(query?.0).await)))
         .route("/events", get(async |mesh: Mesh, query: Parsed<Events>| json(mesh.events(query?.since_ms).await)))
         .route("/simulate", get(async |mesh: Mesh, query: Parsed<Scenario>| json(mesh.simulate(query?.0).await)))
         .route("/failover", get(async |mesh: Mesh| json(mesh.failover().await)))

@@ -7,7 +7,7 @@ use isthmus_core::name::ClusterName;
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
-    summary::{self, ReportedProblem, SharedSummary, Status, Summary},
+    summary::{self, Ledger, ReportedProblem, SharedSummary, Status, Summary},
 };
 use isthmus_runtime::wall_clock::unix_ms;
 use tokio::sync::watch;
@@ -18,6 +18,7 @@ use super::{
     config::ConfigTracker,
     federation::{federation, member_problem},
     store::Store,
+    transfers,
 };
 use crate::{
     api::Event,
@@ -37,6 +38,7 @@ pub(super) struct Collector {
     member: watch::Receiver<Process>,
     config: ConfigTracker,
     clocks: Clocks,
+    ledger: Ledger,
     summary: Summary,
     shared: SharedSummary,
     /// The version of the last summary of each other cluster, and whether it was valid.
@@ -61,6 +63,7 @@ impl Collector {
             member,
             config,
             clocks: Clocks::default(),
+            ledger: Ledger::default(),
             summary,
             shared: SharedSummary::default(),
             received,
@@ -73,8 +76,16 @@ impl Collector {
     }
 
     pub(super) fn update(&mut self, observation: Observation, store: &Store) {
-        let Observation { mut membership, mut status, window, catalog, operation_events, trusted_roots, mut processes } =
-            observation;
+        let Observation {
+            mut membership,
+            mut status,
+            window,
+            transfers,
+            catalog,
+            operation_events,
+            trusted_roots,
+            mut processes,
+        } = observation;
         let now_ms = unix_ms();
         status.disk_full = store.is_disk_full();
         status.member_error = self.exchange.member_error();
@@ -92,7 +103,9 @@ impl Collector {
         let trust = self.authority.describe(window.as_ref(), &trusted_roots, &processes, &self.summary.trust, now_ms);
         is_news |= has_trust_changed(&self.summary.trust, &trust);
         self.summary.trust.set(trust);
+        transfers::record(&mut self.ledger, transfers, self.cluster.as_str(), &membership.members);
         if let Some(window) = window {
+            self.summary.transfers.set(self.ledger.advance(self.summary.status.uptime_ms));
             self.summary.traffic.set(window.traffic);
         }
         if is_news && let Err(error) = self.exchange.publish(self.shared.update(&self.summary).encode().into()) {

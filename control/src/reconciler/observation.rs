@@ -20,6 +20,7 @@ use isthmus_dashboard::{
     api::{Health, Link, LinkState, ProxyCount, RefusedConnection},
     summary::{Catalog, OpenConnections, Peer, Status, Traffic},
 };
+use isthmus_wire::feed::TransferReport;
 
 use self::{calls::Calls, catalog::LastCatalog, measurements::Measurements};
 use super::{Reconciler, compiler::Compiled};
@@ -41,6 +42,8 @@ pub struct Observation {
     pub window: Option<Window>,
     /// The services, if they may have changed, with what they were compiled from and to.
     pub catalog: Option<(Catalog, SourceSnapshot, Arc<Compiled>)>,
+    /// The bytes that gateways have reported since the last observation.
+    pub transfers: Vec<TransferReport>,
     /// The new events of operations.
     pub operation_events: Vec<Event>,
     /// The fingerprints of the roots that proxies and gateways are sent.
@@ -92,6 +95,7 @@ impl Reconciler {
             membership: Membership { mesh, members, operations, federation: None, rollouts: self.rollouts.reports() },
             status: self.status(),
             window,
+            transfers: std::mem::take(&mut self.observed.measurements.transfers),
             catalog: catalog.map(|new| (new, self.sources.clone().unwrap_or_default(), Arc::clone(&self.compiled))),
             operation_events: self.failover.history.operations_from(&mut self.observed.next_event),
             trusted_roots: self.trusted_roots(),

@@ -401,6 +401,13 @@ dashboard:
   # Serves the dashboard on port 15070 of the Service isthmus-control, to those whom RBAC allows. Without it, only port forwarding
   # reaches it.
   https: true
+  prices:
+    # What a GB costs from one zone to another, with the charges at both ends. With a price, `isthmus traffic` shows money.
+    betweenZones: 0
+    # What a GB costs from one region to another.
+    betweenRegions: 0
+    # The code of the currency of these prices.
+    currency: USD
 
 networkPolicy:
   # Adds NetworkPolicies that allow only the ports of the components.

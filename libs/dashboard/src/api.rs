@@ -4,6 +4,7 @@
 //! (0 to 1). `null` means not known.
 
 mod config;
+mod costs;
 mod events;
 mod failover;
 mod federation;
@@ -19,8 +20,8 @@ mod trust;
 use schemars::JsonSchema;
 
 pub use self::{
-    config::*, events::*, failover::*, federation::*, mesh::*, operations::*, problems::*, rollouts::*, services::*,
-    session::*, trace::*, trust::*,
+    config::*, costs::*, events::*, failover::*, federation::*, mesh::*, operations::*, problems::*, rollouts::*,
+    services::*, session::*, trace::*, trust::*,
 };
 
 /// The body of each route.
@@ -31,6 +32,7 @@ struct Api {
     services: Vec<Service>,
     service: ServiceDetail,
     graph: Graph,
+    traffic: Costs,
     events: Vec<Event>,
     simulate: Simulation,
     failover: Failover,

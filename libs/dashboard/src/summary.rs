@@ -13,6 +13,7 @@ mod reported;
 mod shared;
 mod status;
 mod traffic;
+mod transfers;
 
 use prost::Message;
 
@@ -26,11 +27,17 @@ pub use self::{
     shared::SharedSummary,
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust, Unconfirmed},
     traffic::{Counts, FlowKey, FlowTable, Traffic},
+    transfers::{Ledger, TransferKey, Transfers, Volume},
 };
 
 /// No encoded summary is larger.
-pub const MAX_SIZE: usize =
-    Status::MAX_SIZE + Traffic::MAX_SIZE + Catalog::MAX_SIZE + Config::MAX_SIZE + Trust::MAX_SIZE + 64;
+pub const MAX_SIZE: usize = Status::MAX_SIZE
+    + Traffic::MAX_SIZE
+    + Catalog::MAX_SIZE
+    + Config::MAX_SIZE
+    + Trust::MAX_SIZE
+    + Transfers::MAX_SIZE
+    + 64;
 
 /// The summary of a cluster. Clones share their parts.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +52,8 @@ pub struct Summary {
     pub config: Part<Config>,
     /// Its certificates and refusals.
     pub trust: Part<Trust>,
+    /// The bytes of its clients. Releases before 0.4.0 neither send nor read them.
+    pub transfers: Part<Transfers>,
 }
 
 /// The encoded parts. Later releases may add more.
@@ -52,15 +61,22 @@ pub struct Summary {
 struct Envelope {
     #[prost(bytes, repeated, tag = "1")]
     parts: Vec<Vec<u8>>,
+    #[prost(bytes, tag = "2")]
+    transfers: Vec<u8>,
 }
 
 impl Summary {
     /// Encodes it in at most [`MAX_SIZE`] bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let Self { status, traffic, catalog, config, trust } = self;
-        let parts = [status.bytes(), traffic.bytes(), catalog.bytes(), config.bytes(), trust.bytes()];
-        Envelope { parts: parts.map(<[u8]>::to_vec).into() }.encode_to_vec()
+        let Self { status, traffic, catalog, config, trust, transfers } = self;
+        // Members send everything between the first and the last changed byte, so the parts that change often stand
+        // together. Protobuf reads two messages in a row as one.
+        let changing = [status.bytes(), traffic.bytes()].map(<[u8]>::to_vec).into();
+        let lasting = [catalog.bytes(), config.bytes(), trust.bytes()].map(<[u8]>::to_vec).into();
+        let mut bytes = Envelope { parts: changing, transfers: transfers.bytes().to_vec() }.encode_to_vec();
+        bytes.extend(Envelope { parts: lasting, transfers: vec![] }.encode_to_vec());
+        bytes
     }
 
     /// Decodes the next summary of the same cluster. It shares the parts that have not changed.
@@ -88,10 +104,11 @@ impl Summary {
         let traffic = self.traffic.decode_next(traffic)?;
         let config = self.config.decode_next(config)?;
         let trust = self.trust.decode_next(trust)?;
+        let transfers = self.transfers.decode_next(&envelope.transfers)?;
         // The catalog changes in place, so it is the last part that may fail.
         let differs = catalog.as_slice() != self.catalog.bytes();
         let replaced = differs.then(|| reader.read(&mut self.catalog, catalog)).transpose()?;
-        *self = Self { status, traffic, catalog: self.catalog.clone(), config, trust };
+        *self = Self { status, traffic, catalog: self.catalog.clone(), config, trust, transfers };
         Ok(replaced)
     }
 }

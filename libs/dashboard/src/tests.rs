@@ -1,6 +1,7 @@
 //! Tests of the crate as a whole.
 
 mod applications;
+mod costs;
 mod problems;
 pub(crate) mod sample;
 mod stories;

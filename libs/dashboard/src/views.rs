@@ -3,6 +3,7 @@
 pub(crate) mod activities;
 pub(crate) mod attention;
 pub(crate) mod clusters;
+pub(crate) mod costs;
 pub(crate) mod graph;
 pub(crate) mod policies;
 pub(crate) mod services;

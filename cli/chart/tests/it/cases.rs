@@ -133,6 +133,7 @@ const CASES: [&[&str]; 32] = [
     ],
     &["injection.istioLabels=false", "injection.policy=enabled", "validation.enabled=false", "crds.enabled=false"],
     &["injection.revision=canary", "injection.policy=enabled", "injection.enabled=true"],
+    &["dashboard.prices.betweenZones=0.02", "dashboard.prices.betweenRegions=1", "dashboard.prices.currency=EUR"],
     &["dns.coredns.enabled=true", "dns.clusterIP=10.96.0.53", "dashboard.https=false", "rbac.requireLogin=true"],
     &[
         "dns.coredns.enabled=true",

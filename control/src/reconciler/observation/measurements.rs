@@ -10,7 +10,7 @@ use isthmus_dashboard::{
     series::Resolution,
     summary::{Counts, Declines, FlowKey, FlowTable, MAX_REFUSALS, Traffic},
 };
-use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport};
+use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport, TransferReport};
 
 use super::Window;
 use crate::{api::FailoverRow, clients::Role, reconciler::Reconciler};
@@ -21,6 +21,8 @@ const REFUSAL_RETENTION_MS: u64 = 24 * 3_600_000;
 const REFUSALS_PER_SERVER: usize = 10;
 /// The endpoints that a report may list as declining, with the sum of the others.
 const MAX_DECLINES: usize = 17;
+/// The most reported transfers that wait for the next observation.
+const MAX_TRANSFERS: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Measurements {
@@ -29,6 +31,8 @@ pub(super) struct Measurements {
     /// When it began, in milliseconds since the process started.
     began_at: u64,
     flows: FlowTable,
+    /// Since the last observation.
+    pub(super) transfers: Vec<TransferReport>,
     sent_bytes: BTreeMap<ClusterName, f64>,
     /// Of the last window.
     bytes_per_second: BTreeMap<ClusterName, f64>,
@@ -76,6 +80,10 @@ impl Reconciler {
             if let Some(cluster) = peer(&path.cluster) {
                 *measurements.sent_bytes.entry(cluster.clone()).or_default() += path.sent_bytes as f64;
             }
+        }
+        if client.role == Role::Gateway {
+            let room = MAX_TRANSFERS.saturating_sub(measurements.transfers.len());
+            measurements.transfers.extend(report.transfers.iter().take(room).cloned());
         }
         for load in report.services.iter().filter(|_| client.role == Role::Proxy) {
             let key = FlowKey { caller: &caller, service: &load.service, cluster: &load.cluster };

@@ -42,7 +42,17 @@ control.yaml: |
   {{- if dig "clusterProxy" "enabled" false .Values.AsMap }}, cluster_proxy: {max_services: {{ .Values.clusterProxy.maxServices | default 1000 | int }}}{{ end }}
   {{- with include "isthmus.coredns" . }}, coredns: {{ . }}{{ end }}
   {{- if .Values.rbac.requireLogin }}, require_login: true{{ end }}}
-  {{- if not (dig "https" true (.Values.dashboard | default dict)) }}
+  {{- $dashboard := .Values.dashboard | default dict }}
+  {{- $zonePrice := dig "prices" "betweenZones" 0 $dashboard }}
+  {{- $regionPrice := dig "prices" "betweenRegions" 0 $dashboard }}
+  {{- if or $zonePrice $regionPrice }}
+  dashboard:
+    https: {{ dig "https" true $dashboard }}
+    prices:
+      currency: {{ dig "prices" "currency" "USD" $dashboard | quote }}
+      between_zones: {{ $zonePrice }}
+      between_regions: {{ $regionPrice }}
+  {{- else if not (dig "https" true $dashboard) }}
   dashboard: {https: false}
   {{- end }}
   {{- with .Values.meshConfig }}

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use super::Dashboard;
 use crate::{
     api::{
-        ConfigObject, Event, Failover, Federation, Graph, Mesh, Objective, Rollout, Scenario, Service, ServiceDetail,
-        Simulation, Totals, Trust,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Mesh, Objective, Prices, Rollout, Scenario,
+        Service, ServiceDetail, Simulation, Totals, Trust,
     },
     error::Error,
     series::Series,
     summary::{self, Part},
     views::{
-        activities::activities, attention::attention, clusters, graph, policies::policies, services, simulation,
-        situation::situation, trust::trust,
+        activities::activities, attention::attention, clusters, costs::costs, graph, policies::policies, services,
+        simulation, situation::situation, trust::trust,
     },
     words::clip,
 };
@@ -74,6 +74,18 @@ impl Dashboard {
     /// Returns who calls whom.
     pub fn graph(&self) -> Graph {
         Graph { services: self.services().to_vec(), edges: graph::edges(&self.state, None) }
+    }
+
+    /// Returns the bytes between clusters, and what they cost.
+    ///
+    /// # Errors
+    /// Fails if the query names a service that has no bytes, and that no cluster has.
+    pub fn costs(&self, query: &CostQuery, prices: &Prices) -> Result<Costs, Error> {
+        let costs = costs(&self.state, query, prices);
+        if let Some(name) = query.service.as_ref().filter(|_| costs.rows.is_empty()) {
+            self.service(name)?;
+        }
+        Ok(costs)
     }
 
     /// Returns the events that had not ended before this time, newest first.

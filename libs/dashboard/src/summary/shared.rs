@@ -14,6 +14,8 @@ const FEW_LINKS: usize = 8;
 const RENEWAL_MS_PER_LINK: u64 = 1000;
 /// Receivers need the exact uptime only shortly after a start.
 const STARTUP_MS: u64 = 25_000;
+/// The shortest time between two renewals of the transfers.
+const TRANSFERS_RENEWAL_MS: u64 = 30_000;
 
 /// What other clusters get of the local summary.
 #[derive(Debug, Default)]
@@ -21,6 +23,8 @@ pub struct SharedSummary {
     summary: Summary,
     /// The catalog from which the shared one was made.
     source: Part<Catalog>,
+    /// The uptime at which the transfers were last renewed.
+    transfers_at_ms: u64,
 }
 
 impl SharedSummary {
@@ -36,7 +40,24 @@ impl SharedSummary {
         self.summary.traffic = local.traffic.clone();
         self.update_config(&local.config, local.status.peers.len());
         self.summary.trust = local.trust.clone();
+        self.update_transfers(local);
         &self.summary
+    }
+
+    fn update_transfers(&mut self, local: &Summary) {
+        let links = local.status.peers.len();
+        let shared = &self.summary.transfers;
+        // The overhead grows all the time. In a large mesh that alone is no news, so a quiet cluster sends nothing.
+        let is_news = links <= FEW_LINKS
+            || shared.rows != local.transfers.rows
+            || (!shared.rows.is_empty() && local.transfers.window_ms / 2 > shared.window_ms);
+        let pause_ms = TRANSFERS_RENEWAL_MS.max(RENEWAL_MS_PER_LINK * links as u64);
+        let are_first = shared.rows.is_empty() && !local.transfers.rows.is_empty();
+        if are_first || (is_news && local.status.uptime_ms.abs_diff(self.transfers_at_ms) >= pause_ms) {
+            let is_quiet = links > FEW_LINKS && local.transfers.rows.is_empty();
+            self.summary.transfers = if is_quiet { Part::default() } else { local.transfers.clone() };
+            self.transfers_at_ms = local.status.uptime_ms;
+        }
     }
 
     fn update_config(&mut self, local: &Part<Config>, receivers: usize) {

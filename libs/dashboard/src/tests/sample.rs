@@ -116,6 +116,7 @@ impl Sample {
             catalog: Part::new(self.catalog(from)),
             config: Part::new(Config { objects: self.services.iter().map(export).collect(), ..Config::default() }),
             trust: Part::new(trust),
+            transfers: Part::default(),
         }
     }
 
