@@ -1,4 +1,4 @@
-//! `isthmus dashboard`, `top` and `edges`.
+//! `isthmus dashboard`, `top`, `edges` and `traffic`.
 
 use clap::{Args, ValueEnum};
 
@@ -43,4 +43,36 @@ pub enum SortKey {
     Failures,
     Latency,
     Name,
+}
+
+#[derive(Debug, Args)]
+pub struct CostArgs {
+    /// The only service to show, as reviews.bookinfo or bookinfo/reviews.
+    #[arg(add = complete_service())]
+    pub service: Option<String>,
+    /// The only namespace whose callers and services are shown.
+    #[arg(short, long, conflicts_with = "service", value_parser = parse_namespace)]
+    pub namespace: Option<String>,
+    /// What a row sums up; a call is one caller, service and pair of clusters.
+    #[arg(long, value_parser = ["call", "caller", "service", "clusters"], default_value = "call")]
+    pub by: String,
+    /// The price of a GB between zones [default: dashboard.prices of the chart].
+    #[arg(long, value_name = "PRICE", value_parser = parse_price)]
+    pub zone_price: Option<f64>,
+    /// The price of a GB between regions [default: dashboard.prices of the chart].
+    #[arg(long, value_name = "PRICE", value_parser = parse_price)]
+    pub region_price: Option<f64>,
+    #[command(flatten)]
+    pub query: QueryArgs,
+}
+
+fn parse_namespace(text: &str) -> Result<String, &'static str> {
+    let is_label =
+        (1..=63).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    if is_label { Ok(text.to_owned()) } else { Err("a namespace has 1 to 63 lowercase letters, digits and '-'") }
+}
+
+fn parse_price(text: &str) -> Result<f64, &'static str> {
+    let price = text.parse::<f64>().ok().filter(|price| (0.0..=1e6).contains(price));
+    price.ok_or("a price is a number from 0 to 1000000 without a currency, such as 0.02")
 }

@@ -28,6 +28,7 @@ impl Command {
             | Self::Dashboard(_)
             | Self::Top(_)
             | Self::Edges(_)
+            | Self::Traffic(_)
             | Self::Trace(_)
             | Self::Explain(_)
             | Self::ProxyConfig(_)

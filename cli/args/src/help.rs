@@ -12,7 +12,7 @@ pub const GROUPS: [(&str, &[&str]); 11] = [
     ("Install", &["install", "upgrade", "uninstall", "migrate", "inject", "node"]),
     ("Join clusters", &["token", "join", "bootstrap", "federation", "trust"]),
     ("Add a machine", &["host", "expose", "forward"]),
-    ("Watch the mesh", &["status", "dashboard", "top", "edges"]),
+    ("Watch the mesh", &["status", "dashboard", "top", "edges", "traffic"]),
     ("List its parts", &["clusters", "services", "endpoints", "proxy-status", "config"]),
     ("Move traffic", &["failover", "cluster", "service", "switchover", "rollout"]),
     ("Check rules", &["analyze", "explain", "proxy-config", "authz"]),

@@ -49,7 +49,7 @@ mod workload_name;
 pub use capture::{CaptureArgs, WaitArgs};
 pub use check::CheckArgs;
 pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
-pub use dashboard::{DashboardArgs, SortKey, TrafficArgs};
+pub use dashboard::{CostArgs, DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use effect::Effect;
 pub use expose::{ExposeArgs, ForwardArgs, StoredWorkloadArgs};

@@ -4,10 +4,11 @@ use clap::{Args, Parser, Subcommand};
 use isthmus_output::OutputArgs;
 
 use crate::{
-    AnalyzeArgs, AuthzCommand, CaptureArgs, CheckArgs, ClusterCommand, ContextArgs, DashboardArgs, DiagnosticsCommand,
-    ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand, InjectArgs, InstallCommand,
-    LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand, RolloutCommand, RunArgs,
-    ServiceCommand, ServicesArgs, StateDirArg, SwitchoverArgs, TrafficArgs, TrustCommand, UpArgs, WaitArgs,
+    AnalyzeArgs, AuthzCommand, CaptureArgs, CheckArgs, ClusterCommand, ContextArgs, CostArgs, DashboardArgs,
+    DiagnosticsCommand, ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand,
+    InjectArgs, InstallCommand, LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand,
+    RolloutCommand, RunArgs, ServiceCommand, ServicesArgs, StateDirArg, SwitchoverArgs, TrafficArgs, TrustCommand,
+    UpArgs, WaitArgs,
     completion::{complete_service, complete_workload},
 };
 
@@ -81,6 +82,10 @@ pub enum Command {
     ///
     /// In a terminal the table is updated until Ctrl-C.
     Edges(TrafficArgs),
+    /// Show the bytes between clusters, the share that crossed zones, and what they cost.
+    ///
+    /// It covers about the last hour of the whole mesh.
+    Traffic(CostArgs),
     /// Drain a cluster, remove it from the mesh, or stop and start its processes.
     #[command(subcommand)]
     Cluster(ClusterCommand),

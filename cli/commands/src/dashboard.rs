@@ -6,7 +6,9 @@
 //! | [`relay`], [`owner`], [`upstream`] | serves the page to one user of this machine, and adds the user's login to its requests |
 //! | [`headline`], [`links`] | the first lines of `isthmus status` |
 //! | [`traffic`], [`tables`] | `isthmus top` and `edges` |
+//! | [`costs`] | `isthmus traffic` |
 
+pub mod costs;
 pub mod headline;
 pub mod links;
 pub mod open;

@@ -63,6 +63,7 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,
         Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
         Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
+        Command::Traffic(args) => dashboard::costs::run(&MeshTarget::resolve(contexts, state)?, &args).await,
         Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,

@@ -3,6 +3,7 @@
 //! there is no other cluster to fail over to.
 
 mod open_connections;
+mod zones;
 
 use std::time::Duration;
 

@@ -19,6 +19,8 @@ export function useApi<
 export const useSession = () => useAnswer<Api["session"]>("session", SLOW_MS);
 export const useEvents = () => useAnswer<Api["events"]>("events", SLOW_MS);
 export const useSimulation = (scenario: Scenario) => useAnswer<Api["simulate"]>(withQuery("simulate", scenario));
+export const useTraffic = (query: Record<string, string | null>) =>
+  useAnswer<Api["traffic"]>(withQuery("traffic", query));
 export const useService = (service: string, range: Range) =>
   useAnswer<Api["service"]>(withQuery(`services/${service}`, { range }));
 

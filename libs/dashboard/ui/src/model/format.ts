@@ -44,6 +44,14 @@ export function throughput(bytesPerSecond: Value): string {
   return `${amount(bits / size)}${SPACE}${prefix}bit/s`;
 }
 
+/** The units are decimal, like the GB of prices. */
+export function bytes(count: number): string {
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, count)) / 3));
+  return `${number(count / 1000 ** power, power ? 1 : 0)}${SPACE}${["B", "kB", "MB", "GB", "TB"][power] ?? ""}`;
+}
+
+export const money = (value: Value) => (value && value < 0.005 ? "<0.01" : number(value, 2));
+
 /** A duration in one unit. It is never negative, although the clocks of clusters differ. */
 export function duration(ms: number): string {
   if (ms >= 730 * DAY_MS) return `${number(ms / (365 * DAY_MS))} years`;

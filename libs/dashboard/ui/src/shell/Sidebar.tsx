@@ -84,7 +84,7 @@ export function Sidebar({ mesh }: { mesh?: Mesh }) {
             <li>
               <a href={href(path)} aria-current={path === section ? "page" : undefined}>
                 {name}
-                <kbd aria-hidden="true">{index + 1}</kbd>
+                <kbd aria-hidden="true">{(index + 1) % 10}</kbd>
               </a>
             </li>
           ))}

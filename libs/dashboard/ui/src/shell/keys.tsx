@@ -10,7 +10,7 @@ import { Search } from "./Search";
 
 const HELP = {
   "/": "search",
-  "1 to 9": "pages, in their order",
+  "1 to 9, 0": "pages, in their order",
   "← → Home End": "read the plot that has the focus",
   p: "pause or resume updates",
   t: "next theme",
@@ -48,7 +48,7 @@ const SHORTCUTS: Record<string, () => unknown> = {
   "?": openHelp,
   p: togglePause,
   t: nextTheme,
-  ...Object.fromEntries(PAGES.map(({ path }, index) => [index + 1, () => location.assign(href(path))])),
+  ...Object.fromEntries(PAGES.map(({ path }, index) => [(index + 1) % 10, () => location.assign(href(path))])),
 };
 
 export function onShortcut(event: KeyboardEvent): void {

@@ -12,6 +12,7 @@ import { RolloutsPage } from "../pages/Rollouts";
 import { ServicePage } from "../pages/Service";
 import { ServicesPage } from "../pages/Services";
 import { TracePage } from "../pages/Trace";
+import { TrafficPage } from "../pages/Traffic";
 import { TrustPage } from "../pages/Trust";
 
 interface Page {
@@ -31,6 +32,7 @@ export const PAGES: Page[] = [
   { path: "config", name: "Configuration", View: ConfigPage },
   { path: "trace", name: "Trace", View: TracePage },
   { path: "rollouts", name: "Rollouts", View: RolloutsPage },
+  { path: "traffic", name: "Traffic", View: TrafficPage },
 ];
 
 const NoPage = () => <NotFound what="such page" />;

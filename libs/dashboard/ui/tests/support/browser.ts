@@ -25,7 +25,7 @@ export const launchOptions: LaunchOptions = {
 export const PHONE = { width: 390, height: 844 };
 export const DESKTOP = { width: 1440, height: 900 };
 
-/** The eleven pages: name, address, and an element that is there only when the page has its data. */
+/** The twelve pages: name, address, and an element that is there only when the page has its data. */
 export const pages = (cluster: string, service: string) =>
   [
     ["Mesh", "/#/", ".plot canvas"],
@@ -39,6 +39,7 @@ export const pages = (cluster: string, service: string) =>
     ["Configuration", "/#/config", "table[aria-label=Objects]"],
     ["Trace", "/#/trace", "form"],
     ["Rollouts", "/#/rollouts", "p.rollouts"],
+    ["Traffic", "/#/traffic", ".facts"],
   ] as const;
 
 /** With ISTHMUS_ASSETS=DIRECTORY, the page gets script and styles from there, so that a change needs no new binary. */
