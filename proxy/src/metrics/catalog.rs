@@ -8,8 +8,8 @@ metric_catalog! {
     /// Requests that were sent elsewhere because their tunnel was silent: `won`, `lost`, `failed`, or `diverted` before
     /// they were sent.
     HEDGES: IntCounterVec = "isthmus_proxy_hedges_total" { result };
-    /// Open connections that needed another way to a cluster because of a `drain`, `silence` or `loss`, with the result
-    /// `handover`, `repair` or `reset`.
+    /// Open connections that needed another way to a cluster because of a `drain`, `silence`, `loss` or `zone`, with the
+    /// result `handover`, `repair` or `reset`.
     MOVES: IntCounterVec = "isthmus_proxy_stream_moves_total" { destination_cluster, reason, result };
     /// Requests and connections beyond the quota of a cluster.
     LIMITED_REQUESTS: IntCounterVec = "isthmus_limited_requests_total" { destination_service, destination_cluster };

@@ -130,5 +130,6 @@ fn apply(shared: &Shared, gateway: SocketAddr, update: &PathUpdate) {
         shared.path_updates.set_path(gateway, &cluster, state, Duration::from_micros(update.rtt_us));
     } else {
         shared.path_updates.set_tunnel(gateway, &cluster, &update.tunnel, state);
+        shared.path_updates.set_tunnel_zone(gateway, &cluster, &update.tunnel, &update.zone);
     }
 }

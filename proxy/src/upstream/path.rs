@@ -21,6 +21,7 @@ use self::table::GatewayEntry;
 pub(crate) use self::{
     current::{CurrentPath, LegPath},
     table::{PathState, PathWatch},
+    zones::Ends,
 };
 
 /// A gateway that sends nothing for this time is silent. Gateways send an update every 250 ms.

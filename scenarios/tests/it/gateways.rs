@@ -33,6 +33,8 @@ const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_request_fails_when_one_of_two_gateways_dies_or_restarts() {
     let mut plan = bookinfo::with_gateways(bookinfo::plan(2, 151).expect("the demo's plan"), 2);
+    // With both gateways in its zone, the client uses both.
+    plan.clusters.iter_mut().for_each(|cluster| cluster.zones.truncate(1));
     plan.tuning.gateway_drain_seconds = Some(u32::try_from(DRAIN_DEADLINE.as_secs()).unwrap());
     let mesh = RunningMesh::start_plan(plan).await;
     mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;

@@ -160,6 +160,11 @@ impl<T> Stream<T> {
         }
     }
 
+    /// Returns the number of bytes in both directions so far.
+    pub fn carried(&self) -> u64 {
+        self.buffer.end.saturating_add(self.received)
+    }
+
     /// Returns true if a leg has taken all data, and its end if it has ended.
     pub fn is_flushed(&self) -> bool {
         let is_flushed = |leg: &Leg<T>| leg.is_flushed() && leg.has_sent_end == self.has_ended;

@@ -1,8 +1,9 @@
 //! The client's side of a movable stream: it decides when the stream needs another leg, and when to give up.
 
 mod new_leg;
+mod zone_review;
 
-use std::{net::SocketAddr, pin::pin, rc::Rc, time::Duration};
+use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
 
 use isthmus_runtime::backoff::Backoff;
 use isthmus_wire::{
@@ -11,12 +12,15 @@ use isthmus_wire::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-use self::new_leg::{LegError, LegOpener};
+use self::{
+    new_leg::{LegError, LegOpener},
+    zone_review::ZoneReview,
+};
 use crate::{
     upstream::{
         connect::TunnelledStream,
         movable::{Driver, Role, stream_key},
-        path::{CurrentPath, LegPath, PathState, PathWatch},
+        path::{CurrentPath, Ends, LegPath, PathState, PathWatch},
         pool::remote::RemotePoolKey,
     },
     worker::Worker,
@@ -43,6 +47,8 @@ enum Reason {
     Drain,
     Silence,
     Loss,
+    /// Another way crosses fewer zones, or the gateway of the zone has no room.
+    Zone,
 }
 
 impl Reason {
@@ -51,6 +57,7 @@ impl Reason {
             Self::Drain => "drain",
             Self::Silence => "silence",
             Self::Loss => "loss",
+            Self::Zone => "zone",
         }
     }
 }
@@ -82,6 +89,7 @@ pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &F
         opener: LegOpener::new(key, first),
         path: path.clone(),
         previous: None,
+        zone_review: ZoneReview::new(),
         losses: 0,
         losses_since: Instant::now(),
     };
@@ -101,6 +109,7 @@ struct Mover {
     path: CurrentPath,
     /// The leg before a handover, which matters until both ends have read it.
     previous: Option<PathWatch>,
+    zone_review: ZoneReview,
     losses: u32,
     losses_since: Instant,
 }
@@ -110,7 +119,15 @@ impl Mover {
     async fn run(&mut self, driver: &Driver) {
         loop {
             self.previous.take_if(|_| driver.stream().is_settled());
-            self.trouble(driver).await;
+            let has_trouble = tokio::select! {
+                biased;
+                () = self.trouble(driver) => true,
+                () = self.zone_review_due(driver) => false,
+            };
+            if !has_trouble {
+                Box::pin(self.review_zones(driver)).await;
+                continue;
+            }
             // It is boxed, because most streams never move.
             if let Err(error) = Box::pin(self.relocate(driver)).await {
                 tracing::debug!(cluster = %self.opener.cluster, %error, "a connection is reset: it cannot be repaired");
@@ -118,6 +135,35 @@ impl Mover {
             }
             pause(driver, PAUSE_AFTER_MOVE).await;
         }
+    }
+
+    /// It relies on [`Driver::run`] to poll it at each tick.
+    async fn zone_review_due(&self, driver: &Driver) {
+        let is_due = || self.zone_review.is_due(driver.stream().carried());
+        poll_fn(|_| if is_due() { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    /// Hands the stream over if the zones suggest another way. The present leg works, so a failure changes nothing.
+    async fn review_zones(&mut self, driver: &Driver) {
+        let may_move = self.zone_review.begin(driver.stream().carried(), Instant::now());
+        if !may_move || !driver.stream().is_settled() || driver.is_released() {
+            return;
+        }
+        let Some(gateway) = self.gateway(Reason::Zone, None).filter(|gateway| self.is_better_way(*gateway)) else {
+            return;
+        };
+        self.zone_review.record_attempt(Instant::now());
+        if let Err(error) = self.attempt(driver, gateway, Reason::Zone).await {
+            tracing::debug!(cluster = %self.opener.cluster, %gateway, %error, "a connection keeps its gateways");
+        }
+    }
+
+    fn is_better_way(&self, gateway: SocketAddr) -> bool {
+        let shared = &self.worker.shared;
+        let snapshot = shared.snapshot.load();
+        let ends =
+            Ends { cluster: &self.opener.cluster, zone: snapshot.zone(), endpoint_zone: self.opener.endpoint_zone() };
+        shared.path_updates.is_better_way(gateway, self.path.gateway(), &self.path.tunnel(), &ends)
     }
 
     /// Completes when there may be a reason to move.
@@ -191,7 +237,7 @@ impl Mover {
     }
 
     async fn attempt(&mut self, driver: &Driver, gateway: SocketAddr, reason: Reason) -> Result<(), LegError> {
-        let wanted = if reason == Reason::Drain { Move::Handover } else { Move::Repair };
+        let wanted = if matches!(reason, Reason::Drain | Reason::Zone) { Move::Handover } else { Move::Repair };
         let position = driver.stream().position(wanted);
         let leg = self.opener.open(&self.worker.shared, gateway, position).await?;
         let is_adopted = driver.adopt(leg.socket, leg.number, leg.kind, leg.received);

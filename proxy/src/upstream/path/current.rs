@@ -45,6 +45,10 @@ impl CurrentPath {
         self.leg.borrow().gateway
     }
 
+    pub(crate) fn tunnel(&self) -> String {
+        self.leg.borrow().tunnel.clone()
+    }
+
     pub(crate) fn is_affected_by(&self, change: &PathChange, cluster: &ClusterName) -> bool {
         let leg = self.leg.borrow();
         change.affects(leg.gateway, cluster, &leg.tunnel)

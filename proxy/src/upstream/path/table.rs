@@ -90,6 +90,8 @@ enum Reported {
 struct Status {
     state: watch::Sender<PathState>,
     reported: Reported,
+    /// For a tunnel, the zone of the remote gateway.
+    zone: String,
 }
 
 impl Status {
@@ -210,6 +212,19 @@ impl GatewayEntry {
         let is_open = |tunnel: &Status| tunnel.reported != Reported::Never && tunnel.state() != PathState::Lost;
         tunnels.retain(|_, tunnel| tunnel.state.receiver_count() > 0 || is_open(tunnel));
         change
+    }
+
+    pub(super) fn set_tunnel_zone(&mut self, cluster: &ClusterName, tunnel: &str, zone: &str) {
+        if let Some(tunnel) = self.paths.get_mut(cluster).and_then(|path| path.tunnels.get_mut(tunnel)) {
+            zone.clone_into(&mut tunnel.zone);
+        }
+    }
+
+    /// Returns the ids and states of the tunnels that are known to end in this zone.
+    pub(super) fn tunnels_in(&self, cluster: &ClusterName, zone: &str) -> Vec<(&str, PathState)> {
+        let tunnels = self.paths.get(cluster).into_iter().flat_map(|path| &path.tunnels);
+        let in_zone = tunnels.filter(|(_, tunnel)| !zone.is_empty() && tunnel.zone == zone);
+        in_zone.map(|(id, tunnel)| (id.as_str(), tunnel.state())).collect()
     }
 
     /// A gateway of version 1 closes a silent tunnel after 3 s, so nothing waits for it to recover.

@@ -57,12 +57,17 @@ impl LegOpener {
     pub(super) fn new(key: StreamKey, first: &FirstLeg<'_>) -> Self {
         let header = Header {
             endpoint_id: first.accept.endpoint_id.clone(),
+            endpoint_zone: first.accept.zone.clone(),
             replica: first.accept.replica,
             opaque: first.is_opaque,
             avoid: Vec::new(),
             ..first.header.clone()
         };
         Self { cluster: first.key.cluster.clone(), key, header, settings: first.key.settings.clone(), number: 0 }
+    }
+
+    pub(super) fn endpoint_zone(&self) -> &str {
+        &self.header.endpoint_zone
     }
 
     pub(super) async fn open(
@@ -72,6 +77,7 @@ impl LegOpener {
         position: Position,
     ) -> Result<NewLeg, LegError> {
         self.number += 1;
+        shared.snapshot.load().zone().clone_into(&mut self.header.source_zone);
         let header = Header { resume: Some(self.key.request(self.number, position)), ..self.header.clone() };
         let limit = ANSWER_TIMEOUT + shared.path_updates.rtt(gateway, &self.cluster) * ANSWER_RTTS;
         timeout(limit, self.exchange(shared, gateway, &header)).await.map_err(io::Error::from)?
