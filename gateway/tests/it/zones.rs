@@ -1,11 +1,14 @@
 //! A gateway tells its sidecars of zones, chooses the remote gateway by the endpoint's zone, and reports what crosses.
 
+use std::{net::SocketAddr, time::Duration};
+
 use isthmus_core::{
     model::{Node, Resource},
     name::Locality,
     statement::Consumers,
 };
 use isthmus_wire::tunnel::{Header, Headroom};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{
     Cluster, LIMIT, NO_MEMBER, Running, call, echo, header, reviews, route_of, subscribe, wait_for_update,
@@ -15,8 +18,22 @@ fn node_in(zone: &str) -> Resource {
     Resource::Node(Node { name: "n1".into(), locality: Locality { region: "r".into(), zone: zone.into() } })
 }
 
+/// Starts a load balancer that leads its first four connections to one gateway, and all others to another.
+async fn load_balancer(first: SocketAddr, later: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        for backend in [first; 4].into_iter().chain(std::iter::repeat(later)) {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut server = TcpStream::connect(backend).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+    address
+}
+
 /// Returns east with a gateway in east-a, and the gateways of west in west-a and west-b. The endpoint is in west-b.
-async fn mesh() -> (Cluster, Running, [Running; 2]) {
+async fn mesh(has_load_balancer: bool) -> (Cluster, Running, [Running; 2]) {
     let east = Cluster::new("east");
     let west = Cluster::new("west");
     let mut local = east.gateway("gateway", NO_MEMBER, &[&west]);
@@ -26,16 +43,20 @@ async fn mesh() -> (Cluster, Running, [Running; 2]) {
     endpoints.local[0].locality.zone = "west-b".into();
     for (gateway, zone) in remote.iter().zip(["west-a", "west-b"]) {
         gateway.apply(service.clone());
-        gateway.apply([node_in(zone), east.remote_cluster_at(&[local.tunnel])]);
+        gateway.apply([node_in(zone), east.remote_cluster_with(&[], &[local.edge])]);
     }
-    local.apply([node_in("east-a"), west.remote_cluster_at(&[remote[0].tunnel, remote[1].tunnel])]);
-    local.wait_for_tunnels(4).await;
+    let mut addresses = vec![remote[0].edge, remote[1].edge];
+    if has_load_balancer {
+        addresses = vec![load_balancer(remote[0].edge, remote[1].edge).await];
+    }
+    local.apply([node_in("east-a"), west.remote_cluster_with(&[], &addresses)]);
+    local.wait_for_tunnels(2 * addresses.len()).await;
     (east, local, remote)
 }
 
 #[tokio::test]
 async fn streams_go_to_the_gateway_in_the_zone_of_their_endpoint_and_their_bytes_are_reported() {
-    let (east, mut local, _remote) = mesh().await;
+    let (east, mut local, _remote) = mesh(false).await;
     let header = Header { source_zone: "east-c".into(), endpoint_zone: "west-b".into(), ..header("west") };
     let mut calls = vec![];
     for _ in 0..20 {
@@ -69,7 +90,7 @@ async fn streams_go_to_the_gateway_in_the_zone_of_their_endpoint_and_their_bytes
 
 #[tokio::test]
 async fn sidecars_learn_the_zones_and_that_their_gateway_is_full() {
-    let (east, local, _remote) = mesh().await;
+    let (east, local, _remote) = mesh(false).await;
     let mut updates = subscribe(&east, local.local).await;
     wait_for_update(&mut updates, "its zone", |update| update.cluster.is_empty() && update.zone == "east-a").await;
     wait_for_update(&mut updates, "a tunnel", |update| !update.tunnel.is_empty() && update.zone == "west-b").await;
@@ -81,4 +102,20 @@ async fn sidecars_learn_the_zones_and_that_their_gateway_is_full() {
         update.zone == "east-a" && update.headroom() != Headroom::Full
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_load_balancer_is_dialled_again_until_a_tunnel_ends_in_the_zone_of_the_endpoint() {
+    let (east, local, _remote) = mesh(true).await;
+    let header = Header { endpoint_zone: "west-b".into(), ..header("west") };
+    let arrives = async {
+        loop {
+            let (gateway, tunnel) = route_of(&call(&east, local.local, &header, b"").await);
+            if gateway == "gateway-2-west" && !tunnel.ends_with("/in") {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, arrives).await.expect("a dialled tunnel ends in west-b");
 }

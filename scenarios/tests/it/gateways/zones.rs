@@ -89,11 +89,12 @@ async fn under_5_percent_of_the_bytes_cross_a_zone_on_the_way_to_the_gateway_unt
     expect_share(&mesh, 4.0 * BYTES, 0.2..0.35).await;
 
     mesh.start("us-west", &["gateway-3"]);
-    eventually("the open connection returns to its zone", TIMEOUT, || async {
+    mesh.wait_ready("us-west", "gateway-3").await;
+    eventually("the traffic returns to its zone", TIMEOUT, || async {
         download(&mesh, 2).await;
-        let scrape = prometheus::parse(&mesh.metrics("us-west", "curl-c").await);
-        let moves = scrape.sum("isthmus_proxy_stream_moves_total", &[("reason", "zone"), ("result", "handover")]);
-        anyhow::ensure!(moves >= 1.0, "no connection has moved");
+        let scrape = prometheus::parse(&mesh.metrics("us-west", "gateway-3").await);
+        let bytes = scrape.sum("isthmus_gateway_zone_bytes_total", &[("side", "caller"), ("zone", "same")]);
+        anyhow::ensure!(bytes >= BYTES, "{bytes} bytes have returned");
         Ok(())
     })
     .await;

@@ -27,7 +27,11 @@ const GROUPINGS = [
 const grouping = () => GROUPINGS.find(({ by }) => by === parameter("by")) ?? GROUPINGS[0];
 const names = (row: CostRow) => [row.caller, row.service, row.from, row.to].join(" ");
 
-function figure<Key extends keyof Usage>(title: string, key: Key, format: (value: Usage[Key]) => string): Column<CostRow> {
+function figure<Key extends keyof Usage>(
+  title: string,
+  key: Key,
+  format: (value: Usage[Key]) => string,
+): Column<CostRow> {
   return { title, numeric: true, cell: (row) => format(row.usage[key]), sortBy: (row) => row.usage[key] };
 }
 
