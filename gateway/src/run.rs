@@ -76,7 +76,8 @@ pub struct Gateway {
     /// The address for local sidecars, TCP.
     pub local: SocketAddr,
     edge_listener: TcpListener,
-    local_listener: TcpListener,
+    /// One for each worker.
+    local_listeners: Vec<TcpListener>,
     relayed_tunnels: mpsc::Receiver<RelayedTunnel>,
     heartbeats: mpsc::Receiver<bytes::Bytes>,
     threads: Threads,
@@ -105,16 +106,16 @@ impl Gateway {
         let entered = workers.first().enter();
         let edge_listener = listen::tcp(config.listen.unwrap_or(at(ports.edge)))?;
         tcp::prepare_listener(&edge_listener)?;
-        let local_listener = listen::tcp(at(ports.local))?;
         drop(entered);
+        let (local, local_listeners) = workers.listen(at(ports.local))?;
         let (heartbeat_sender, heartbeats) = mpsc::channel(HEARTBEAT_QUEUE);
         let (relayed_sender, relayed_tunnels) = mpsc::channel(RELAYED_QUEUE);
         Ok(Self {
             tunnel: listener.address,
             edge: edge_listener.local_addr()?,
-            local: local_listener.local_addr()?,
+            local,
             edge_listener,
-            local_listener,
+            local_listeners,
             relayed_tunnels,
             heartbeats,
             threads,
@@ -150,15 +151,17 @@ impl Gateway {
 
     /// Serves until the drain is over. `report` passes a report to control.
     pub async fn serve(self, report: impl Fn(Report)) {
-        let Self { context, edge_listener, local_listener, relayed_tunnels, heartbeats, threads, .. } = self;
+        let Self { context, edge_listener, local_listeners, relayed_tunnels, heartbeats, threads, .. } = self;
         let mut tasks = JoinSet::new();
         for (index, endpoint) in context.listener.endpoints.iter().enumerate() {
             tasks.spawn_on(accept::accept_quic(context.clone(), endpoint.clone()), context.workers.nth(index));
         }
+        for (index, listener) in local_listeners.into_iter().enumerate() {
+            tasks.spawn_on(outbound::accept_all(context.clone(), listener), context.workers.nth(index));
+        }
         let first = context.workers.first();
         tasks.spawn_on(accept::accept_relayed(context.clone(), relayed_tunnels), first);
         tasks.spawn_on(edge::accept_all(context.clone(), edge_listener), first);
-        tasks.spawn_on(outbound::accept_all(context.clone(), local_listener), first);
         tasks.spawn_on(reporting::update_paths(context.clone()), first);
         tasks.spawn_on(comparison::watch_links(context.clone()), first);
         let dialling = dial::maintain_all(context.clone());

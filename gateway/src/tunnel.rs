@@ -87,6 +87,10 @@ pub struct Peer {
     pub process: Option<u64>,
     /// True if it follows the hash table that the header of a stream names.
     pub has_hash_tables: bool,
+    /// The index of its worker that has this tunnel.
+    pub worker: u32,
+    /// The number of its workers; 0 if it does not tell.
+    pub workers: u32,
 }
 
 impl Peer {

@@ -4,10 +4,11 @@
 //! several streams send at once shares a datagram. Between two threads it would be a system call and a context switch,
 //! which cost more than everything else that a gateway does for a small request.
 
-use std::{io, num::NonZeroUsize, sync::Arc, thread, time::Duration};
+use std::{io, net::SocketAddr, num::NonZeroUsize, sync::Arc, thread, time::Duration};
 
+use isthmus_runtime::listen;
 use tokio::{
-    net::TcpStream,
+    net::{TcpListener, TcpStream},
     runtime::{Builder, Handle},
     sync::oneshot,
 };
@@ -65,7 +66,7 @@ impl Workers {
         1 + self.others.len()
     }
 
-    /// Returns the worker that also accepts connections and watches the paths.
+    /// Returns the worker that also accepts on 15443/tcp and watches the paths.
     #[must_use]
     pub fn first(&self) -> &Handle {
         &self.first
@@ -77,6 +78,29 @@ impl Workers {
         each.sum::<Duration>().div_f64(self.count() as f64)
     }
 
+    /// Returns the index of the worker that calls it, or 0 on any other thread.
+    pub(crate) fn current_index(&self) -> usize {
+        (0..self.count()).find(|index| is_current(self.nth(*index))).unwrap_or(0)
+    }
+
+    /// Opens a listener for each worker, in their order, and returns their common address. The kernel spreads the connections.
+    pub(crate) fn listen(&self, address: SocketAddr) -> io::Result<(SocketAddr, Vec<TcpListener>)> {
+        // A socket belongs to the runtime in which it is opened.
+        let _entered = self.first.enter();
+        // Only a listener that shares nothing fails if another gateway has the port.
+        let exclusive = listen::tcp(address)?;
+        let address = exclusive.local_addr()?;
+        if self.others.is_empty() {
+            return Ok((address, vec![exclusive]));
+        }
+        drop(exclusive);
+        let listen_on = |index| {
+            let _entered = self.nth(index).enter();
+            listen::tcp_shared(address)
+        };
+        Ok((address, (0..self.count()).map(listen_on).collect::<io::Result<_>>()?))
+    }
+
     /// Returns the worker at this index, which wraps around.
     #[must_use]
     pub fn nth(&self, index: usize) -> &Handle {
@@ -85,15 +109,49 @@ impl Workers {
     }
 }
 
+/// Returns true if the caller runs on this worker.
+pub(crate) fn is_current(worker: &Handle) -> bool {
+    Handle::try_current().is_ok_and(|current| current.id() == worker.id())
+}
+
 /// Moves a connection from the current runtime to `worker`, so that its events arrive there.
 ///
 /// # Errors
 /// If the kernel has no memory to watch it.
 pub fn move_to(worker: &Handle, tcp: TcpStream) -> io::Result<TcpStream> {
-    if worker.id() == Handle::current().id() {
+    if is_current(worker) {
         return Ok(tcp);
     }
     let detached = tcp.into_std()?;
     let _entered = worker.enter();
     TcpStream::from_std(detached)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn every_worker_accepts_and_no_second_gateway_gets_the_port() {
+        let threads = Threads::start(NonZeroUsize::new(3).unwrap()).unwrap();
+        let (address, listeners) = threads.workers.listen(([127, 0, 0, 1], 0).into()).unwrap();
+        assert_eq!(threads.workers.listen(address).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        for (index, listener) in listeners.into_iter().enumerate() {
+            let workers = threads.workers.clone();
+            threads.workers.nth(index).spawn(async move {
+                while let Ok((mut tcp, _)) = listener.accept().await {
+                    tcp.write_u8(workers.current_index() as u8).await.unwrap();
+                }
+            });
+        }
+        let mut seen = BTreeSet::new();
+        for _ in 0..64 {
+            seen.insert(TcpStream::connect(address).await.unwrap().read_u8().await.unwrap());
+        }
+        assert_eq!(seen, BTreeSet::from([0, 1, 2]));
+    }
 }

@@ -102,6 +102,8 @@ impl ControlStream {
             zone: context.current_zone().to_string(),
             process: context.process,
             hash_tables: true,
+            worker: context.workers.current_index() as u32,
+            workers: context.workers.count() as u32,
         };
         send(&mut self.halves.send, [Message::Hello(hello)]).await?;
         let first = frame_reader::first(&mut self.halves.receive, &mut self.buffer).await?;
@@ -116,7 +118,15 @@ impl ControlStream {
         let version = hello.wire_max.min(*WIRE_VERSIONS.end());
         let process = (hello.process != 0).then_some(hello.process);
         let zone = if hello.zone.len() <= MAX_ZONE_LENGTH { hello.zone } else { String::new() };
-        let peer = Peer { name: hello.gateway, zone, version, process, has_hash_tables: hello.hash_tables };
+        let peer = Peer {
+            name: hello.gateway,
+            zone,
+            version,
+            process,
+            has_hash_tables: hello.hash_tables,
+            worker: hello.worker,
+            workers: hello.workers,
+        };
         Ok(Hello { cluster: hello.cluster, peer })
     }
 

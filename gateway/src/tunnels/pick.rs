@@ -8,7 +8,8 @@ use super::{TransitRoute, Tunnels, transit};
 use crate::{
     path::{State, TunnelHealth},
     transport::Transport,
-    tunnel::Tunnel,
+    tunnel::{Peer, Tunnel},
+    workers,
 };
 
 /// Routes in transit whose round trips differ by less than this share the streams.
@@ -26,7 +27,8 @@ pub struct Pick {
 impl Tunnels {
     /// Selects the tunnel for a new stream among those that `is_allowed` accepts and that are not in `tried`. Preferred
     /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the fewest
-    /// streams; ties are broken at random. A suspect tunnel is selected only if `accepts_suspect` is true and the path is
+    /// streams, then those of the calling worker; ties are broken at random.
+    /// A suspect tunnel is selected only if `accepts_suspect` is true and the path is
     /// not lost.
     #[must_use]
     pub fn pick(
@@ -62,9 +64,22 @@ impl Tunnels {
             let was_tried = tried.iter().any(|other| other.peer.name == tunnel.peer.name);
             let detour = tunnel.info.via().map(|_| tunnel.rtt_us() / TRANSIT_RTT_STEP_US);
             let fitness = (tunnel.is_draining(), *health, tunnel.is_marked_suspect());
-            (fitness, was_tried, detour, !tunnel.is_preferred_for(zone), tunnel.streams(), fastrand::u32(..))
+            let load = (tunnel.streams(), !workers::is_current(&tunnel.worker));
+            (fitness, was_tried, detour, !tunnel.is_preferred_for(zone), load, fastrand::u32(..))
         })?;
         Some(Pick { tunnel: Arc::clone(best), has_alternative: candidates.len() > 1 })
+    }
+
+    /// Returns true if the remote worker of a new QUIC tunnel has more than its share of this gateway's tunnels already.
+    pub(crate) fn is_worker_crowded(&self, cluster: &ClusterName, new: &Peer) -> bool {
+        let is_crowded = self.with(cluster, |peer| {
+            let tunnels = peer.usable(Transport::Quic).map(|monitor| &monitor.tunnel);
+            let same_process: Vec<_> =
+                tunnels.filter(|tunnel| tunnel.info.dialled && tunnel.peer.process == new.process).collect();
+            let same_worker = same_process.iter().filter(|tunnel| tunnel.peer.worker == new.worker).count();
+            same_worker.saturating_mul(new.workers as usize) > same_process.len()
+        });
+        is_crowded.unwrap_or(false)
     }
 
     /// Returns a usable tunnel of a transport, or of the one in use.

@@ -22,4 +22,5 @@ mod streams;
 mod support;
 mod udp;
 mod untrusted_clients;
+mod workers;
 mod zones;

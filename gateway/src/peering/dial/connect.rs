@@ -45,6 +45,8 @@ use crate::{
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest time for everything, which takes up to four round trips.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
+/// How often a QUIC tunnel is dialled again to reach another worker. The last of eight is then found in 24 of 25 cases.
+const MAX_REDIALS: usize = 24;
 
 /// A connection whose handshake is done.
 struct Connected {
@@ -56,7 +58,20 @@ struct Connected {
 
 /// Dials a target. `attempt` selects one of the addresses of a name.
 pub(super) async fn dial(context: &Context, target: &Target, attempt: usize) -> Result<Established, DialError> {
-    timeout(DIAL_TIMEOUT, connect_and_greet(context, target, attempt)).await?
+    let mut redials = if matches!(target.way, Way::Quic(_)) { MAX_REDIALS } else { 0 };
+    loop {
+        let established = timeout(DIAL_TIMEOUT, connect_and_greet(context, target, attempt)).await??;
+        // The search for a zone has a limit of its own for its dials.
+        if redials == 0
+            || target.zone.is_some()
+            || !context.tunnels.is_worker_crowded(&target.cluster, &established.peer)
+        {
+            return Ok(established);
+        }
+        // The peer's kernel picks the worker by a hash of the source port, which would leave a third of the workers idle.
+        established.connection.close(CloseCode::Unused, "another worker has fewer tunnels");
+        redials -= 1;
+    }
 }
 
 async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -> Result<Established, DialError> {
