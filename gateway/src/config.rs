@@ -4,6 +4,7 @@ use std::{net::SocketAddr, num::NonZeroUsize, time::Duration};
 
 use isthmus_runtime::config::Common;
 pub use isthmus_wire::OUTAGE_TIMEOUT_SECONDS;
+use isthmus_wire::tunnel::Lanes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -37,6 +38,12 @@ pub struct Config {
     /// If true, clusters that cannot reach each other may do so through this gateway.
     #[serde(default)]
     pub transit: bool,
+    /// If true, heavy streams with clusters that also allow it take lanes, which skip the gateways' encryption.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lanes: bool,
+    /// For measurements: with `lanes`, heavy streams take lanes also where the path is bad or the lane is slow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force_lanes: bool,
     /// The threads that carry tunnels. By default there is one for each core that the process may use, up to eight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workers: Option<u32>,
@@ -78,6 +85,15 @@ impl Config {
         match settings.into_iter().find(|(_, value, range)| !range.contains(value)) {
             Some((name, value, range)) => Err(Error::Setting { name, value, range }),
             None => Ok(()),
+        }
+    }
+
+    /// Returns the most that a path may offer.
+    pub(crate) fn lanes(&self) -> Lanes {
+        match (self.lanes, self.force_lanes) {
+            (false, _) => Lanes::Closed,
+            (true, false) => Lanes::Open,
+            (true, true) => Lanes::Forced,
         }
     }
 

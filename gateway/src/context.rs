@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use isthmus_core::name::ClusterName;
 use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, pod_dialer::PodDialer, slots::Slots};
-use isthmus_wire::datagram::IDLE_TIMEOUT;
+use isthmus_wire::{datagram::IDLE_TIMEOUT, tunnel::Lanes};
 use tokio::{
     io::DuplexStream,
     sync::{Semaphore, mpsc},
@@ -19,6 +19,7 @@ use crate::{
     headroom::HeadroomGauge,
     metrics::Metrics,
     snapshot::SnapshotStore,
+    splice::Pipes,
     transfers::Transfers,
     transport::quic::{Listener, Quic},
     tunnel::Tunnel,
@@ -69,6 +70,10 @@ pub struct Context {
     pub quic: Quic,
     /// The QUIC endpoints that accept tunnels.
     pub listener: Listener,
+    /// What the configuration says of lanes.
+    pub lanes: Lanes,
+    /// The pipes that all lanes share.
+    pub(crate) pipes: Arc<Pipes>,
     /// The memory for slow readers.
     pub budget: Arc<Budget>,
     /// Tunnels that arrive in transit, for the part that accepts tunnels.
@@ -137,6 +142,8 @@ pub struct Limits {
     pub streams: Arc<Semaphore>,
     /// The permits with which `local` and `streams` each begin.
     pub max_streams: usize,
+    /// Lanes in both directions. Each also counts as a stream.
+    pub lanes: Arc<Semaphore>,
     /// UDP flows of local proxies, by the proxy's address.
     pub local_flows: Slots,
     /// UDP flows that peers opened, by their cluster.
@@ -153,6 +160,8 @@ pub struct Limits {
 const MAX_STREAMS: usize = 32_768;
 /// The most UDP flows in each direction. Even on one tunnel, they leave half of its streams to TCP.
 const MAX_FLOWS: usize = 4_096;
+/// The most lanes. The kernel keeps megabytes for each.
+const MAX_LANES: usize = 1_024;
 /// The most connections of other clusters' members, and handshakes over TCP.
 const MAX_EDGE_CONNECTIONS: usize = 1_024;
 
@@ -180,6 +189,7 @@ impl Limits {
             handshakes: Slots::new(256),
             streams: semaphore(streams),
             max_streams: streams,
+            lanes: semaphore(MAX_LANES.min(open_files / 64)),
             local_flows: Slots::new(flows),
             remote_flows: Slots::new(flows),
             flow_idle_timeout: IDLE_TIMEOUT,

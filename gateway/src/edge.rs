@@ -1,11 +1,11 @@
-//! Accepts 15443/tcp from other clusters, and tells protocols apart by the ALPN of the ClientHello: tunnels of gateways,
-//! and connections of federation members. Everything else is closed and counted by reason.
+//! Accepts 15443/tcp from other clusters, and tells protocols apart by the ALPN of the ClientHello: tunnels and lanes of
+//! gateways, and connections of federation members. Everything else is closed and counted by reason.
 
 use std::{io, net::SocketAddr};
 
 use bytes::BytesMut;
 use isthmus_runtime::{listen, slots::Slot};
-use isthmus_wire::MEMBER_ALPN;
+use isthmus_wire::{MEMBER_ALPN, tunnel::Lanes};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -15,9 +15,12 @@ use crate::{
     alpn::{self, Parsed},
     context::Context,
     frame_reader::FIRST_FRAME_TIMEOUT,
-    member,
+    inbound, member,
     peering::accept::{self, Origin},
-    transport::{Transport, tcp, tls::HTTP2_ALPN},
+    transport::{
+        Transport, tcp,
+        tls::{HTTP2_ALPN, LANE_ALPN},
+    },
     workers,
 };
 
@@ -68,6 +71,11 @@ async fn serve(context: &Context, mut socket: TcpStream, from: SocketAddr, slot:
         let rewound = tokio::io::join(io::Cursor::new(bytes).chain(read), write);
         accept::accept_tls(context, rewound, &origin, slot).await;
         "tunnel"
+    } else if context.lanes != Lanes::Closed && offered.iter().any(|name| name == LANE_ALPN) {
+        let served = Box::pin(inbound::lane::accept(context, socket, bytes, slot)).await;
+        served
+            .inspect_err(|error| tracing::debug!(%from, %error, "a lane was not opened"))
+            .map_or("broken", |()| "lane")
     } else {
         "unknown_alpn"
     }

@@ -180,7 +180,8 @@ impl History {
         *current = Some(current.map_or(rtt, |least| least.min(rtt)));
     }
 
-    fn usual_rtt(&self) -> Option<Duration> {
+    /// Returns the shortest round trip of the last minutes.
+    pub(crate) fn usual_rtt(&self) -> Option<Duration> {
         self.least_rtt.into_iter().flatten().min()
     }
 

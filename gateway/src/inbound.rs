@@ -4,6 +4,7 @@
 //! A remote gateway can speak for its own cluster only. The source that it names must be in the trust domain that its
 //! certificate proved.
 
+pub(crate) mod lane;
 mod tcp_endpoint;
 mod udp;
 mod udp_endpoint;

@@ -20,6 +20,7 @@
 //! | [`peering`] | tunnels: dialling, accepting, control stream |
 //! | [`tunnel`], [`tunnels`] | one tunnel; all tunnels and the paths that they form |
 //! | [`stream`], [`pipe`], [`flow`] | a stream's header and answer, its bytes, and its credit |
+//! | `lane`, `splice` | a heavy stream on a TCP connection of its own; relaying without a copy |
 //! | `udp_flow` | the payloads of a UDP flow, in QUIC datagrams and on its stream |
 //! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
 //! | [`reporting`] | probes, heartbeats, and reports to control |
@@ -49,6 +50,7 @@ pub mod frame_reader;
 pub mod hash_tables;
 pub mod headroom;
 pub mod inbound;
+mod lane;
 pub mod link_test;
 pub mod measurement;
 pub mod member;
@@ -66,6 +68,7 @@ pub mod run;
 pub mod selection;
 pub mod shutdown;
 pub mod snapshot;
+mod splice;
 pub mod stream;
 pub mod throttling;
 pub mod transfers;

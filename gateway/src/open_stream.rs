@@ -208,7 +208,7 @@ impl Opening<'_> {
         if !tunnel.peer.zone.is_empty() && tunnel.peer.zone != accept.zone {
             self.context.tunnels.seek_zone(&self.destination.cluster, &accept.zone);
         }
-        Ok(OpenedStream { stream, answer: self.answer_for_client(tunnel, accept)? })
+        Ok(OpenedStream { stream, answer: answer_for_client(self.context, tunnel, accept)? })
     }
 
     /// Ends when the path is lost, or when `tunnel` is suspect and another one is not.
@@ -225,18 +225,18 @@ impl Opening<'_> {
             let _ = connectivity.changed().await;
         }
     }
+}
 
-    /// Completes the answer with what this gateway knows of the path, and encodes it.
-    fn answer_for_client(&self, tunnel: &Tunnel, mut accept: Accept) -> Result<BytesMut, Refuse> {
-        accept.tunnel.clone_from(&tunnel.info.id);
-        accept.rtt_us = tunnel.rtt_us();
-        accept.local_gateway = self.context.name.to_string();
-        let remote = SpiffeId::system(&tunnel.info.trust_domain, "gateway");
-        accept.gateway_identity = remote.map_or_else(|_| String::new(), |identity| identity.to_string());
-        let answer = OpenResponse { outcome: Some(open_response::Outcome::Accept(accept)) };
-        let mut frame = BytesMut::new();
-        frame::encode_into(Kind::OpenResponse, &answer, &mut frame)
-            .map_err(|error| refuse(Reason::Forbidden, &error.to_string()))?;
-        Ok(frame)
-    }
+/// Completes the answer with what this gateway knows of the path, and encodes it.
+pub(crate) fn answer_for_client(context: &Context, tunnel: &Tunnel, mut accept: Accept) -> Result<BytesMut, Refuse> {
+    accept.tunnel.clone_from(&tunnel.info.id);
+    accept.rtt_us = tunnel.rtt_us();
+    accept.local_gateway = context.name.to_string();
+    let remote = SpiffeId::system(&tunnel.info.trust_domain, "gateway");
+    accept.gateway_identity = remote.map_or_else(|_| String::new(), |identity| identity.to_string());
+    let answer = OpenResponse { outcome: Some(open_response::Outcome::Accept(accept)) };
+    let mut frame = BytesMut::new();
+    frame::encode_into(Kind::OpenResponse, &answer, &mut frame)
+        .map_err(|error| refuse(Reason::Forbidden, &error.to_string()))?;
+    Ok(frame)
 }

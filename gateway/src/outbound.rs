@@ -4,6 +4,7 @@
 //! The gateway credential proves the identity of the client. The gateway writes that identity into the header, in place
 //! of any that the client wrote.
 
+mod lane;
 mod udp;
 
 use std::{
@@ -32,6 +33,7 @@ use crate::{
     path_updates, pipe,
     refusal::{reason_name, refuse},
     transport::tcp::prepare_local,
+    tunnel::Tunnel,
     workers,
 };
 
@@ -130,6 +132,9 @@ async fn serve_stream(
             return send_refusal(tcp, refused).await;
         }
     };
+    if crate::lane::is_requested(&destination.header) {
+        return start_lane(context, tcp, destination, permit);
+    }
     let cluster = destination.cluster.as_str();
     let opened = open_stream::open(context, &destination, &first).await;
     drop(first);
@@ -147,6 +152,15 @@ async fn serve_stream(
             count(cluster, reason_name(refused.reason()));
             send_refusal(tcp, refused).await;
         }
+    }
+}
+
+/// Lanes go to the workers in turn, because they exchange no bytes with their tunnels.
+fn start_lane(context: &Context, tcp: TcpStream, destination: Destination, permit: OwnedSemaphorePermit) {
+    let worker = context.workers.in_turn();
+    match workers::move_to(worker, tcp) {
+        Ok(tcp) => drop(worker.spawn(lane::serve(context.clone(), tcp, destination, permit))),
+        Err(error) => tracing::debug!(%error, "a request for a lane is dropped"),
     }
 }
 
@@ -185,29 +199,32 @@ async fn forward(
     let tunnel = opened.stream.tunnel.clone();
     let open = context.metrics.open_streams.with_label_values(&["out", tunnel.info.cluster.as_str()]);
     open.inc();
-    let transit_forbidden = async {
-        let Some(via) = tunnel.info.via() else { return std::future::pending().await };
-        context.snapshots.transit_forbidden(&service, via).await;
-        std::io::Error::other(format!("the constraints of the policy for {service} now rule out transit through {via}"))
-    };
-    let destination_forbidden = async {
-        let cluster = &tunnel.info.cluster;
-        context.snapshots.destination_forbidden(&service, cluster).await;
-        tokio::time::sleep(FORBIDDEN_GRACE).await;
-        // The constraint may have been lifted meanwhile.
-        context.snapshots.destination_forbidden(&service, cluster).await;
-        std::io::Error::other(format!("the constraints of the policy for {service} now rule out {cluster}"))
-    };
-    let forbidden = async {
-        tokio::select! {
-            error = transit_forbidden => error,
-            error = destination_forbidden => error,
-        }
-    };
+    let forbidden = until_forbidden(&context, &service, &tunnel);
     if let Err(error) = pipe::run(tcp, opened.stream, opened.answer, forbidden).await {
         context.record_broken_stream("out", &tunnel, &error);
     }
     open.dec();
+}
+
+/// Ends when the constraints of a service rule out the way that this tunnel takes.
+async fn until_forbidden(context: &Context, service: &ServiceName, tunnel: &Tunnel) -> std::io::Error {
+    let transit_forbidden = async {
+        let Some(via) = tunnel.info.via() else { return std::future::pending().await };
+        context.snapshots.transit_forbidden(service, via).await;
+        std::io::Error::other(format!("the constraints of the policy for {service} now rule out transit through {via}"))
+    };
+    let destination_forbidden = async {
+        let cluster = &tunnel.info.cluster;
+        context.snapshots.destination_forbidden(service, cluster).await;
+        tokio::time::sleep(FORBIDDEN_GRACE).await;
+        // The constraint may have been lifted meanwhile.
+        context.snapshots.destination_forbidden(service, cluster).await;
+        std::io::Error::other(format!("the constraints of the policy for {service} now rule out {cluster}"))
+    };
+    tokio::select! {
+        error = transit_forbidden => error,
+        error = destination_forbidden => error,
+    }
 }
 
 /// Sends a refusal and waits until the client has read it. Closing with unread bytes would reset the connection.

@@ -8,7 +8,7 @@ use isthmus_core::name::ClusterName;
 use isthmus_wire::{
     WIRE_VERSIONS,
     frame::{self, FrameError, Kind},
-    tunnel::{PathUpdate, path_update},
+    tunnel::{Lanes, PathUpdate, path_update},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -83,6 +83,7 @@ fn reduce_to_version_1(update: &mut PathUpdate) {
     update.wire_max = 0;
     update.loss_free = false;
     update.hash_tables = false;
+    update.set_lanes(Lanes::Closed);
 }
 
 fn encode(update: &PathUpdate, out: &mut BytesMut) -> Result<(), FrameError> {
@@ -107,7 +108,8 @@ fn changes(before: &ConnectivityMap, after: &ConnectivityMap, local_draining: Op
         }
         updates.extend(tunnel_updates(name, before, after));
     }
-    let lost = PathStatus { state: State::Lost, rtt_us: 0, is_loss_free: false, has_hash_tables: true };
+    let lost =
+        PathStatus { state: State::Lost, rtt_us: 0, is_loss_free: false, has_hash_tables: true, lanes: Lanes::Closed };
     let gone = Connectivity { path: lost, tunnels: BTreeMap::new() };
     for (name, removed) in before.iter().filter(|(name, _)| !after.contains_key(*name)) {
         updates.push(path_update(name, gone.path));
@@ -129,6 +131,7 @@ fn path_update(cluster: &ClusterName, status: PathStatus) -> PathUpdate {
         rtt_us: status.rtt_us,
         loss_free: status.is_loss_free,
         hash_tables: status.has_hash_tables,
+        lanes: status.lanes.into(),
         ..PathUpdate::default()
     }
 }

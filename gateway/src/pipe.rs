@@ -22,7 +22,7 @@ use crate::stream::Stream;
 /// The bytes that wait in each direction between a stream and a user of it in this process.
 const SOCKET_BUFFER: usize = 64 * 1024;
 /// How long the other proxy has to close a movable stream whose local proxy is gone.
-const BREAK_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const BREAK_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes `prefix` to `tcp`, and then copies until both directions have ended, or until `abort` gives a reason to reset
 /// them.

@@ -9,9 +9,10 @@ use std::{
 use bytes::Bytes;
 use isthmus_core::name::ClusterName;
 use isthmus_runtime::{
-    feed::{PathReport, Report},
+    feed::{PathFinding, PathReport, Report},
     wall_clock::{millis, to_unix_ms},
 };
+use isthmus_wire::tunnel::Headroom;
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
@@ -72,7 +73,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
     loop {
         tokio::select! {
             _ = interval.tick() => {
-                let paths = context.tunnels.path_details(Instant::now());
+                let paths = path_details(&context, Instant::now());
                 log_transports(&paths, &mut transports);
                 update_path_metrics(&context, &paths);
                 update_stream_metrics(&context);
@@ -126,13 +127,26 @@ async fn receive_after(start: Instant, heartbeats: &mut mpsc::Receiver<Bytes>) -
     heartbeats.recv().await
 }
 
+/// Returns all paths, with a finding for each link on which lanes could relieve this gateway.
+fn path_details(context: &Context, now: Instant) -> BTreeMap<ClusterName, PathDetails> {
+    let mut paths = context.tunnels.path_details(now);
+    if context.headroom.get() == Headroom::Busy {
+        for (cluster, path) in paths.iter_mut().filter(|(cluster, _)| context.tunnels.is_heavy_without_lanes(cluster)) {
+            let message =
+                format!("a gateway of {} is short of CPU time for its traffic with {cluster}", context.cluster);
+            path.findings.push(PathFinding { kind: "gatewayBusy".into(), message });
+        }
+    }
+    paths
+}
+
 fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u64>, now: Instant) -> Vec<PathReport> {
     let mut newly_sent = |cluster: &ClusterName| {
         let sent = |direction| context.metrics.bytes.with_label_values(&[direction, cluster.as_str(), "sent"]).get();
         let total = sent("in").saturating_add(sent("out"));
         total.saturating_sub(reported_bytes.insert(cluster.clone(), total).unwrap_or_default())
     };
-    let details = context.tunnels.path_details(now).into_iter();
+    let details = path_details(context, now).into_iter();
     details
         .map(|(cluster, detail)| PathReport {
             cluster: cluster.to_string(),

@@ -106,6 +106,9 @@ impl Gateway {
         let entered = workers.first().enter();
         let edge_listener = listen::tcp(config.listen.unwrap_or(at(ports.edge)))?;
         tcp::prepare_listener(&edge_listener)?;
+        if config.lanes {
+            tcp::admit_full_segments(&edge_listener)?;
+        }
         drop(entered);
         let (local, local_listeners) = workers.listen(at(ports.local))?;
         let (heartbeat_sender, heartbeats) = mpsc::channel(HEARTBEAT_QUEUE);
@@ -140,6 +143,8 @@ impl Gateway {
                 workers,
                 quic,
                 listener,
+                lanes: config.lanes(),
+                pipes: Arc::default(),
                 budget: Arc::new(Budget::new(config.stream_memory())),
                 relayed_tunnels: relayed_sender,
                 heartbeats: heartbeat_sender,

@@ -18,6 +18,7 @@ use std::{
 };
 
 use isthmus_core::name::{ClusterName, TrustDomain};
+use isthmus_wire::tunnel::Lanes;
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch};
 
@@ -91,6 +92,12 @@ pub struct Peer {
     pub worker: u32,
     /// The number of its workers; 0 if it does not tell.
     pub workers: u32,
+    /// What this gateway's configuration says of lanes, if the peer has them turned on too.
+    pub lanes: Lanes,
+    /// True if the tunnel is a TCP connection for which the peer's kernel has refused BBR.
+    pub lacks_bbr: bool,
+    /// The number by which both gateways know this tunnel.
+    pub tunnel_number: u64,
 }
 
 impl Peer {
@@ -161,6 +168,11 @@ impl Tunnel {
             && self.peer.zone == zone
             && self.has_peer_room.load(Ordering::Relaxed)
             && self.streams() < MAX_PREFERRED_STREAMS
+    }
+
+    /// Returns true if the tunnel is direct, and both of its gateways have lanes turned on.
+    pub(crate) fn can_own_lanes(&self) -> bool {
+        self.peer.lanes != Lanes::Closed && self.info.transport != Transport::Transit
     }
 
     /// Creates a tunnel of the current worker, whose hellos were exchanged at `now`.

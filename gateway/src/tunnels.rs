@@ -4,6 +4,7 @@
 //! dialled, or else those that the cluster dialled. All other tunnels stand by, and carry the streams of the peer.
 
 mod cluster;
+mod lanes;
 mod monitor;
 mod pick;
 mod plan;
@@ -26,6 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use self::cluster::ClusterTunnels;
+pub(crate) use self::lanes::LaneRoute;
 pub use self::{
     pick::Pick,
     row::Row,

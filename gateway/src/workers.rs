@@ -4,7 +4,17 @@
 //! several streams send at once shares a datagram. Between two threads it would be a system call and a context switch,
 //! which cost more than everything else that a gateway does for a small request.
 
-use std::{io, net::SocketAddr, num::NonZeroUsize, sync::Arc, thread, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    num::NonZeroUsize,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    thread,
+    time::Duration,
+};
 
 use isthmus_runtime::listen;
 use tokio::{
@@ -18,6 +28,7 @@ use tokio::{
 pub struct Workers {
     first: Handle,
     others: Arc<[Handle]>,
+    turn: Arc<AtomicUsize>,
 }
 
 /// Keeps the threads of the workers running until it is dropped.
@@ -46,7 +57,7 @@ impl Threads {
         };
         let first = start(0)?;
         let others = (1..count.get()).map(start).collect::<io::Result<_>>()?;
-        Ok(Self { workers: Workers { first, others }, _stop: stops })
+        Ok(Self { workers: Workers { first, others, turn: Arc::default() }, _stop: stops })
     }
 
     /// Uses the current runtime as the only worker.
@@ -55,7 +66,10 @@ impl Threads {
     /// Outside of a runtime.
     #[must_use]
     pub fn current() -> Self {
-        Self { workers: Workers { first: Handle::current(), others: Arc::default() }, _stop: Vec::new() }
+        Self {
+            workers: Workers { first: Handle::current(), others: Arc::default(), turn: Arc::default() },
+            _stop: Vec::new(),
+        }
     }
 }
 
@@ -99,6 +113,11 @@ impl Workers {
             listen::tcp_shared(address)
         };
         Ok((address, (0..self.count()).map(listen_on).collect::<io::Result<_>>()?))
+    }
+
+    /// Returns each worker in turn.
+    pub(crate) fn in_turn(&self) -> &Handle {
+        self.nth(self.turn.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Returns the worker at this index, which wraps around.

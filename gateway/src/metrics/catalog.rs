@@ -14,7 +14,7 @@ metric_catalog! {
     PATH_TRANSPORT_SINCE_SECONDS: IntGaugeVec =
         "isthmus_gateway_path_transport_since_seconds" { cluster, transport, reason };
     /// 1 for each problem of a path: `flapping`, `udpBlocked`, `udpThrottled`, `transit`, `cannotDial`, `tcpBlocked`,
-    /// `congested`, `roundTripRose`, `largePacketsLost`, `noBbr` or `stalledStreams`.
+    /// `congested`, `roundTripRose`, `largePacketsLost`, `noBbr`, `gatewayBusy` or `stalledStreams`.
     PATH_FINDINGS: IntGaugeVec = "isthmus_gateway_path_findings" { cluster, kind };
     /// Tunnels that carry new streams.
     TUNNELS: IntGaugeVec = "isthmus_gateway_tunnels" { cluster };
@@ -40,6 +40,12 @@ metric_catalog! {
     /// The same bytes, by whether the gateway of the `caller` or the `server` is in the `same` zone as the pod, in an
     /// `other` zone, or in an `unknown` zone.
     ZONE_BYTES: IntCounterVec = "isthmus_gateway_zone_bytes_total" { side, zone };
+    /// Requested lanes, with the outcomes of streams.
+    LANES: IntCounterVec = "isthmus_gateway_lanes_total" { direction, cluster, outcome };
+    /// Open lanes. They count as open streams too.
+    LANES_OPEN: IntGaugeVec = "isthmus_gateway_lanes_open" { direction, cluster };
+    /// The part of `isthmus_gateway_bytes_total` that lanes have carried.
+    LANE_BYTES: IntCounterVec = "isthmus_gateway_lane_bytes_total" { cluster };
     /// Time until the remote gateway accepted a stream.
     ANSWER_SECONDS: HistogramVec = "isthmus_gateway_answer_seconds" { cluster };
     /// Requested UDP flows, with the outcomes of streams.
@@ -60,7 +66,7 @@ metric_catalog! {
     DIALS: IntCounterVec = "isthmus_gateway_dials_total" { cluster, outcome };
     /// Tunnels that peers dialled: `up`, or why they were refused.
     INCOMING_TUNNELS: IntCounterVec = "isthmus_gateway_incoming_tunnels_total" { outcome };
-    /// Connections on 15443/tcp, and of members over QUIC: `member`, `tunnel`, or why they were closed.
+    /// Connections on 15443/tcp, and of members over QUIC: `member`, `tunnel`, `lane`, or why they were closed.
     EDGE_CONNECTIONS: IntCounterVec = "isthmus_gateway_edge_connections_total" { outcome };
     /// Refused connections on 15444/tcp: `no_frame`, `forbidden`, `displaced` or `overloaded`.
     LOCAL_TURNED_AWAY: IntCounterVec = "isthmus_gateway_local_turned_away_total" { reason };

@@ -197,7 +197,7 @@ async fn greet(
     };
     connection.lift_limits();
     let halves = connection.accept().await.ok_or_else(|| rejection("no_hello", "the connection was closed"))?;
-    let mut control = ControlStream::new(halves);
+    let mut control = ControlStream::new(halves).lacking_bbr(origin.lacks_bbr);
     let hello = control.exchange_hello(context).await.map_err(|error| {
         connection.close(CloseCode::Protocol, &error.to_string());
         rejection("no_hello", error)

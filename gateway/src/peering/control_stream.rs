@@ -13,7 +13,7 @@ use isthmus_runtime::tls::{PeerRefused, VerifiedPeer};
 use isthmus_wire::{
     WIRE_VERSIONS,
     frame::{self, FrameError, Kind},
-    tunnel::{Goaway, Headroom, ProbeResponse, TunnelHello, TunnelMessage, tunnel_message::Message},
+    tunnel::{Goaway, Headroom, Lanes, ProbeResponse, TunnelHello, TunnelMessage, tunnel_message::Message},
 };
 
 use crate::{
@@ -79,6 +79,7 @@ pub struct Hello {
 pub struct ControlStream {
     halves: Halves,
     buffer: BytesMut,
+    lacks_bbr: bool,
 }
 
 impl ControlStream {
@@ -86,7 +87,12 @@ impl ControlStream {
     #[must_use]
     pub fn new(halves: Halves) -> Self {
         halves.send.prioritize();
-        Self { halves, buffer: BytesMut::new() }
+        Self { halves, buffer: BytesMut::new(), lacks_bbr: false }
+    }
+
+    /// Lets the hello tell whether the kernel has refused BBR for the connection.
+    pub(super) fn lacking_bbr(self, lacks_bbr: bool) -> Self {
+        Self { lacks_bbr, ..self }
     }
 
     /// Exchanges hellos and returns the peer's.
@@ -94,6 +100,7 @@ impl ControlStream {
     /// # Errors
     /// [`ControlError`] if no hello arrives in time, or if there is no common version.
     pub async fn exchange_hello(&mut self, context: &Context) -> Result<Hello, ControlError> {
+        let nonce = fastrand::u64(..);
         let hello = TunnelHello {
             wire_min: *WIRE_VERSIONS.start(),
             wire_max: *WIRE_VERSIONS.end(),
@@ -104,6 +111,9 @@ impl ControlStream {
             hash_tables: true,
             worker: context.workers.current_index() as u32,
             workers: context.workers.count() as u32,
+            lanes: context.lanes != Lanes::Closed,
+            lacks_bbr: self.lacks_bbr,
+            nonce,
         };
         send(&mut self.halves.send, [Message::Hello(hello)]).await?;
         let first = frame_reader::first(&mut self.halves.receive, &mut self.buffer).await?;
@@ -126,6 +136,9 @@ impl ControlStream {
             has_hash_tables: hello.hash_tables,
             worker: hello.worker,
             workers: hello.workers,
+            lanes: if hello.lanes { context.lanes } else { Lanes::Closed },
+            lacks_bbr: hello.lacks_bbr,
+            tunnel_number: nonce ^ hello.nonce,
         };
         Ok(Hello { cluster: hello.cluster, peer })
     }

@@ -19,6 +19,7 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
+pub(crate) use self::connect::source_address;
 use self::{error::DialError, target::Target};
 use super::session::{Established, Session, close_if_ejected};
 use crate::{context::Context, dial_failure::DialFailure, transport::Transport, tunnel::Tunnel};

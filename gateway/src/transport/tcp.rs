@@ -16,6 +16,8 @@ const MAX_UNSENT: u32 = 64 * 1024;
 /// The receive buffer of a connection inside the cluster; the kernel doubles it. By default the kernel grows it to 6 MB,
 /// which a stream whose reader has stopped would fill.
 const LOCAL_RECEIVE_BUFFER: usize = 128 * 1024;
+/// The segment that fills a packet of 1,500 bytes.
+pub(crate) const FULL_SEGMENT_SIZE: u32 = 1460;
 
 /// Prepares the listener for other clusters. Its connections inherit the segment size.
 ///
@@ -25,13 +27,23 @@ pub fn prepare_listener(listener: &TcpListener) -> io::Result<()> {
     SockRef::from(listener).set_tcp_mss(MAX_SEGMENT_SIZE)
 }
 
+/// Lets lanes use full segments. Tunnels and members keep small segments, because the side that dials asks for them.
+pub(crate) fn admit_full_segments(listener: &TcpListener) -> io::Result<()> {
+    SockRef::from(listener).set_tcp_mss(FULL_SEGMENT_SIZE)
+}
+
 /// Connects from the address `from` to a gateway of another cluster.
 ///
 /// # Errors
 /// If the connection is refused, or there is no route.
 pub async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    connect_with_segments(from, to, MAX_SEGMENT_SIZE).await
+}
+
+/// As [`connect`], with segments of up to `size` bytes.
+pub(crate) async fn connect_with_segments(from: IpAddr, to: SocketAddr, size: u32) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    SockRef::from(&socket).set_tcp_mss(MAX_SEGMENT_SIZE)?;
+    SockRef::from(&socket).set_tcp_mss(size)?;
     if !from.is_unspecified() && from.is_ipv4() == to.is_ipv4() {
         socket.bind(SocketAddr::new(from, 0))?;
     }

@@ -15,6 +15,8 @@ use rustls::{ClientConfig, ServerConfig};
 pub const QUIC_ALPN: &[u8] = b"isthmus-tunnel/1";
 /// The ALPN protocol of tunnels over TCP and in transit. Gateways of version 1 close a connection that offers it.
 pub const HTTP2_ALPN: &[u8] = b"isthmus-tunnel-h2/1";
+/// The ALPN protocol of lanes. A gateway without lanes closes a connection that offers it.
+pub const LANE_ALPN: &[u8] = b"isthmus-lane/1";
 /// TLS requires a server name. The verifier ignores it and checks the SPIFFE identity.
 pub const SERVER_NAME: &str = "gateway.isthmus.internal";
 

@@ -49,6 +49,9 @@ pub struct ByteCounts {
 pub struct Traffic {
     sent: AtomicU64,
     received: AtomicU64,
+    /// The parts of `sent` and `received` that its lanes have carried.
+    sent_on_lanes: AtomicU64,
+    received_on_lanes: AtomicU64,
     recorded: Mutex<ByteCounts>,
     /// The overhead that has been taken.
     overhead: AtomicU64,
@@ -60,6 +63,8 @@ impl Traffic {
         Self {
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
+            sent_on_lanes: AtomicU64::new(0),
+            received_on_lanes: AtomicU64::new(0),
             recorded: Mutex::default(),
             overhead: AtomicU64::new(0),
             alarm,
@@ -78,6 +83,23 @@ impl Traffic {
         self.alarm.on_traffic();
     }
 
+    /// Counts bytes into a lane of the tunnel.
+    pub(crate) fn add_sent_on_lane(&self, bytes: usize) {
+        self.add_sent(bytes);
+        self.sent_on_lanes.fetch_add(bytes as u64, Ordering::Release);
+    }
+
+    /// Counts bytes out of a lane of the tunnel.
+    pub(crate) fn add_received_on_lane(&self, bytes: usize) {
+        self.add_received(bytes);
+        self.received_on_lanes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the bytes that its lanes have carried in both directions.
+    pub(crate) fn on_lanes(&self) -> u64 {
+        self.sent_on_lanes.load(Ordering::Relaxed) + self.received_on_lanes.load(Ordering::Relaxed)
+    }
+
     /// Returns all bytes so far.
     #[must_use]
     pub fn total(&self) -> ByteCounts {
@@ -86,6 +108,7 @@ impl Traffic {
 
     /// Returns the bytes since the last call that belong to no stream. `on_wire` is all that the connection has sent.
     pub(crate) fn take_overhead(&self, on_wire: u64) -> u64 {
+        let on_wire = on_wire + self.sent_on_lanes.load(Ordering::Acquire);
         // Bytes of streams count before they leave, so the difference falls while a queue grows.
         let overhead = on_wire.saturating_sub(self.total().sent);
         overhead.saturating_sub(self.overhead.fetch_max(overhead, Ordering::Relaxed))

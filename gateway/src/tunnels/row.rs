@@ -41,6 +41,7 @@ impl Monitor {
             stalled_streams: tunnel.stalled_streams(),
             bytes_sent: bytes.sent,
             bytes_received: bytes.received,
+            bytes_on_lanes: tunnel.traffic.on_lanes(),
             window_bytes: self.stats.window,
             mtu: self.stats.mtu,
         }
@@ -87,6 +88,8 @@ pub struct Row {
     pub bytes_sent: u64,
     /// Bytes of streams that were received.
     pub bytes_received: u64,
+    /// The part of the sent and received bytes that its lanes have carried.
+    pub bytes_on_lanes: u64,
     /// The congestion window in bytes; 0 unless the transport is QUIC.
     pub window_bytes: u64,
     /// The largest packet in bytes; 0 unless the transport is QUIC.

@@ -80,6 +80,7 @@ fn has_changed(before: Option<&Connectivity>, after: Option<&Connectivity>) -> b
     rtt_changed
         || before.path.is_loss_free != after.path.is_loss_free
         || before.path.has_hash_tables != after.path.has_hash_tables
+        || before.path.lanes != after.path.lanes
         || before.path.state != after.path.state
         || before.tunnels != after.tunnels
 }

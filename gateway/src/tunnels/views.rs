@@ -8,6 +8,7 @@ use std::{
 
 use isthmus_core::name::ClusterName;
 use isthmus_runtime::feed::PathFinding;
+use isthmus_wire::tunnel::Lanes;
 
 use super::{
     cluster::ClusterTunnels,
@@ -38,6 +39,8 @@ pub struct PathStatus {
     pub is_loss_free: bool,
     /// True unless one of the remote gateways picks endpoints without the hash table that a stream names.
     pub has_hash_tables: bool,
+    /// Whether heavy streams should take lanes.
+    pub lanes: Lanes,
 }
 
 /// The path to a cluster in detail, for reports to control.
@@ -104,7 +107,7 @@ impl ClusterTunnels {
         let is_loss_free = self.carriers().next().is_some() && self.carriers().all(is_loss_free);
         // Tunnels that stand by count too, so that no key moves when streams change their tunnel.
         let has_hash_tables = self.tunnels.iter().all(|monitor| monitor.tunnel.peer.has_hash_tables);
-        PathStatus { state, rtt_us: self.rtt_us(), is_loss_free, has_hash_tables }
+        PathStatus { state, rtt_us: self.rtt_us(), is_loss_free, has_hash_tables, lanes: self.lanes(is_loss_free) }
     }
 
     /// Returns the carrier with the shortest round trip. That of a silent one may be out of date.
@@ -112,7 +115,7 @@ impl ClusterTunnels {
         self.carriers().min_by_key(|monitor| (monitor.health == TunnelHealth::Suspect, monitor.tunnel.rtt_us()))
     }
 
-    fn rtt_us(&self) -> u64 {
+    pub(super) fn rtt_us(&self) -> u64 {
         self.nearest().map_or(0, |monitor| monitor.tunnel.rtt_us())
     }
 
@@ -205,7 +208,7 @@ impl ClusterTunnels {
         transport != Transport::Transit && self.usable_direct().any(|monitor| !is_dialled(&monitor.tunnel.peer.name))
     }
 
-    fn rate(&self, direction: Direction) -> f64 {
+    pub(super) fn rate(&self, direction: Direction) -> f64 {
         let rate = |monitor: &Monitor| match direction {
             Direction::Upload => monitor.recent.upload_rate(),
             Direction::Download => monitor.recent.download_rate(),

@@ -39,6 +39,8 @@ pub enum Kind {
     Resume = 8,
     /// `tunnel.ResumeResponse`.
     ResumeResponse = 9,
+    /// `tunnel.TunnelHello`, from the gateway that accepts a lane.
+    LaneHello = 10,
 }
 
 impl Kind {
@@ -53,6 +55,7 @@ impl Kind {
             Self::Metadata,
             Self::Resume,
             Self::ResumeResponse,
+            Self::LaneHello,
         ]
         .into_iter()
         .find(|kind| *kind as u8 == byte)

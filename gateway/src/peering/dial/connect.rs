@@ -84,7 +84,7 @@ async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -
     // If the connection was closed, its reason explains the missing hello.
     let explain = |error: ControlError| connection.quic_error().map_or(DialError::Hello(error), DialError::Quic);
     let halves = connection.open().await.map_err(|error| explain(error.into()))?;
-    let mut control = ControlStream::new(halves);
+    let mut control = ControlStream::new(halves).lacking_bbr(lacks_bbr);
     let hello = control.exchange_hello(context).await.map_err(explain)?;
     if hello.cluster != target.cluster.as_str() {
         connection.close(CloseCode::Protocol, "another cluster was dialled");
@@ -104,7 +104,7 @@ async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -
 
 /// Returns the address from which to dial. Where the gateway's own address cannot reach the peer, the kernel chooses
 /// one, and so follows a machine whose address changes.
-fn source_address(own: IpAddr, peer: IpAddr) -> IpAddr {
+pub(crate) fn source_address(own: IpAddr, peer: IpAddr) -> IpAddr {
     let can_reach = own.is_ipv4() == peer.is_ipv4() && (peer.is_loopback() || !own.is_loopback());
     match peer {
         _ if can_reach => own,

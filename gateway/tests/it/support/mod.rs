@@ -163,6 +163,8 @@ impl Cluster {
             outage_timeout_seconds: OUTAGE_TIMEOUT_SECONDS,
             stream_memory_mib: STREAM_MEMORY_MIB,
             transit: false,
+            lanes: false,
+            force_lanes: false,
             workers: Some(2),
         };
         (self.configure)(&mut config);

@@ -40,7 +40,7 @@ impl StreamKey {
     #[must_use]
     pub fn request(&self, leg: u64, position: Position) -> Resume {
         let Position { received, oldest, hands_over } = position;
-        let request = Resume { stream: self.id.to_vec(), leg, received, oldest, hands_over, mac: Vec::new() };
+        let request = Resume { stream: self.id.to_vec(), leg, received, oldest, hands_over, ..Resume::default() };
         Resume { mac: self.request_mac(&request), ..request }
     }
 

@@ -31,6 +31,8 @@ pub struct Stream<T> {
     is_peer_settled: bool,
     is_pinned: bool,
     has_news: bool,
+    awaits_pong: bool,
+    owes_pong: bool,
 
     buffer: SendBuffer,
     has_ended: bool,
@@ -56,6 +58,8 @@ impl<T> Stream<T> {
             is_peer_settled: true,
             is_pinned: false,
             has_news: false,
+            awaits_pong: false,
+            owes_pong: false,
             buffer: SendBuffer::default(),
             has_ended: false,
             is_end_acknowledged: false,
@@ -99,6 +103,23 @@ impl<T> Stream<T> {
     /// Returns true if either end has pinned the stream.
     pub fn is_pinned(&self) -> bool {
         self.is_pinned
+    }
+
+    /// Asks the peer for a sign of life. Question and answer wait behind the data that is on its way.
+    pub fn ping(&mut self) {
+        if !std::mem::replace(&mut self.awaits_pong, true) {
+            self.queue(Record::Ping);
+        }
+    }
+
+    /// Returns true until the peer has answered the last ping and finished the last handover.
+    pub fn awaits_peer(&self) -> bool {
+        self.awaits_pong || !self.is_settled()
+    }
+
+    /// Returns the number of bytes that are known to have arrived, in both directions.
+    pub fn delivered(&self) -> u64 {
+        self.buffer.acknowledged.saturating_add(self.received)
     }
 
     /// Tells the peer that this end leaves, so that the peer does not take the end of the leg for its loss.
@@ -146,6 +167,9 @@ impl<T> Stream<T> {
             leg.queue(Record::Ack(self.received));
             self.reported = self.received;
             self.ack_at = self.received + ACK_AFTER;
+        }
+        if std::mem::take(&mut self.owes_pong) {
+            leg.queue(Record::Pong);
         }
         if self.has_peer_ended && !self.is_pinned && !std::mem::replace(&mut leg.has_sent_end_ack, true) {
             leg.queue(Record::EndAck);

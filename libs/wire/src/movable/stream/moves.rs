@@ -78,7 +78,8 @@ impl<T> Stream<T> {
                 self.buffer.rewind(received);
                 self.previous = None;
                 self.is_broken = false;
-                // The last acknowledgement may be lost with its leg.
+                // The last acknowledgement and a ping may be lost with their leg.
+                self.awaits_pong = false;
                 self.reported = 0;
             }
             Move::Handover => return Err(Violation("a handover begins before the last one has ended")),

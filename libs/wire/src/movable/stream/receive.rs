@@ -18,6 +18,11 @@ impl<T> Stream<T> {
         self.incoming().is_some_and(|leg| leg.offset.is_some())
     }
 
+    /// Returns the number of the leg of [`Self::source`].
+    pub fn source_number(&mut self) -> Option<u64> {
+        self.incoming().map(|leg| leg.number)
+    }
+
     fn incoming(&mut self) -> Option<&mut Leg<T>> {
         if self.is_broken || self.has_peer_closed {
             return None;
@@ -73,6 +78,8 @@ impl<T> Stream<T> {
                         Record::Settled => self.is_peer_settled = true,
                         Record::Pinned => self.is_pinned = true,
                         Record::Close => self.has_peer_closed = true,
+                        Record::Ping => self.owes_pong = true,
+                        Record::Pong => self.awaits_pong = false,
                         _ => return Err(Violation("a record contradicts the stream")),
                     }
                 }

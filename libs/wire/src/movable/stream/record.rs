@@ -31,6 +31,9 @@ pub(super) enum Record {
     Pinned,
     /// The sender has left the stream for good.
     Close,
+    /// The sender wants a sign of life.
+    Ping,
+    Pong,
 }
 
 impl Record {
@@ -46,6 +49,8 @@ impl Record {
             Self::Settled => (6, 0),
             Self::Pinned => (7, 0),
             Self::Close => (8, 0),
+            Self::Ping => (9, 0),
+            Self::Pong => (10, 0),
         };
         ((u64::from(FIRST_BYTE + kind) << NUMBER_BITS) | number).to_be_bytes()
     }
@@ -63,6 +68,8 @@ impl Record {
             6 => Self::Settled,
             7 => Self::Pinned,
             8 => Self::Close,
+            9 => Self::Ping,
+            10 => Self::Pong,
             _ => return Err(Violation("a record is of an unknown kind")),
         })
     }
