@@ -7,7 +7,7 @@ use std::{io::Write, pin::pin, time::Duration};
 use isthmus_http::ReadAhead;
 use isthmus_wire::{
     frame::{self, Kind},
-    movable::StreamKey,
+    movable::{Move, StreamKey},
     tunnel::{Resume, ResumeResponse},
 };
 use tokio::{net::TcpStream, time::Instant};
@@ -68,16 +68,23 @@ async fn take_legs(driver: &Driver, registration: &Registration) {
 }
 
 fn take_leg(driver: &Driver, key: &StreamKey, arrival: Arrival) -> bool {
-    let Arrival { socket, number, client } = arrival;
+    let Arrival { socket, number, client, is_lane } = arrival;
     let Some(kind) = driver.stream().decide(client) else {
         refuse(&socket, "more bytes were on their way than the proxies keep for a repair");
         return false;
     };
+    if is_lane && kind != Move::Handover {
+        refuse(&socket, "the connection needs a repair, which only a tunnel may carry");
+        return false;
+    }
     let response = key.response(number, kind, driver.stream().received());
     if !respond(&socket, &response) {
         return false;
     }
     let Ok(socket) = TcpStream::from_std(socket) else { return false };
+    if is_lane {
+        driver.mark_lane(number);
+    }
     driver.adopt(Box::new(ReadAhead::new(socket)), number, kind, client.received)
 }
 

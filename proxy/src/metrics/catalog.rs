@@ -9,7 +9,8 @@ metric_catalog! {
     /// they were sent.
     HEDGES: IntCounterVec = "isthmus_proxy_hedges_total" { result };
     /// Open connections that needed another way to a cluster because of a `drain`, `silence`, `loss` or `zone`, with the
-    /// result `handover`, `repair` or `reset`.
+    /// result `handover`, `repair` or `reset`. They take a lane because they are `heavy`, and leave it with
+    /// `lane_closed`, `lane_slow`, `lane_stalled` or `lane_idle`.
     MOVES: IntCounterVec = "isthmus_proxy_stream_moves_total" { destination_cluster, reason, result };
     /// Requests and connections beyond the quota of a cluster.
     LIMITED_REQUESTS: IntCounterVec = "isthmus_limited_requests_total" { destination_service, destination_cluster };

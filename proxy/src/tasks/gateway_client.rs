@@ -126,6 +126,7 @@ fn apply(shared: &Shared, gateway: SocketAddr, update: &PathUpdate) {
     let Ok(cluster) = update.cluster.parse() else { return };
     if update.tunnel.is_empty() {
         shared.path_updates.set_loss_free(gateway, &cluster, update.loss_free);
+        shared.path_updates.set_lanes(gateway, &cluster, update.lanes());
         shared.path_updates.set_hash_tables(gateway, &cluster, update.hash_tables);
         shared.path_updates.set_path(gateway, &cluster, state, Duration::from_micros(update.rtt_us));
     } else {

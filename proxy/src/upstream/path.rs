@@ -14,12 +14,13 @@ use std::{
 };
 
 use isthmus_core::name::ClusterName;
+use isthmus_wire::tunnel::Lanes;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use self::table::GatewayEntry;
 pub(crate) use self::{
-    current::{CurrentPath, LegPath},
+    current::{CurrentPath, LastMove, LegPath},
     table::{PathState, PathWatch},
     zones::Ends,
 };
@@ -158,6 +159,15 @@ impl PathUpdates {
     /// Records whether a path loses packets. No request waits for that, so nobody is notified.
     pub(crate) fn set_loss_free(&self, gateway: SocketAddr, cluster: &ClusterName, is_loss_free: bool) {
         self.gateways.lock().entry(gateway).or_default().set_loss_free(cluster, is_loss_free);
+    }
+
+    /// Records whether a path offers lanes. Heavy streams look that up by themselves.
+    pub(crate) fn set_lanes(&self, gateway: SocketAddr, cluster: &ClusterName, lanes: Lanes) {
+        self.gateways.lock().entry(gateway).or_default().set_lanes(cluster, lanes);
+    }
+
+    pub(crate) fn lanes(&self, gateway: SocketAddr, cluster: &ClusterName) -> Lanes {
+        self.gateways.lock().get(&gateway).map_or(Lanes::Closed, |entry| entry.lanes(cluster))
     }
 
     /// Records whether all gateways of a path follow `Header.hash_table`.

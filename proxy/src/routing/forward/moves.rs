@@ -1,6 +1,9 @@
 //! The client's side of a movable stream: it decides when the stream needs another leg, and when to give up.
 
+mod lane_review;
+mod lanes;
 mod new_leg;
+mod reason;
 mod zone_review;
 
 use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
@@ -13,14 +16,16 @@ use isthmus_wire::{
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::{
+    lane_review::LaneReview,
     new_leg::{LegError, LegOpener},
+    reason::Reason,
     zone_review::ZoneReview,
 };
 use crate::{
     upstream::{
         connect::TunnelledStream,
         movable::{Driver, Role, stream_key},
-        path::{CurrentPath, Ends, LegPath, PathState, PathWatch},
+        path::{CurrentPath, Ends, LastMove, LegPath, PathState, PathWatch},
         pool::remote::RemotePoolKey,
     },
     worker::Worker,
@@ -39,28 +44,6 @@ const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
 /// the same bytes again and again.
 const MAX_LOSSES: u32 = 16;
 const LOSS_WINDOW: Duration = Duration::from_secs(30);
-
-/// Why a stream moves.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reason {
-    /// A gateway drains, or new streams take another transport.
-    Drain,
-    Silence,
-    Loss,
-    /// Another way crosses fewer zones, or the gateway of the zone has no room.
-    Zone,
-}
-
-impl Reason {
-    fn label(self) -> &'static str {
-        match self {
-            Self::Drain => "drain",
-            Self::Silence => "silence",
-            Self::Loss => "loss",
-            Self::Zone => "zone",
-        }
-    }
-}
 
 /// How a connection was opened.
 pub(super) struct FirstLeg<'a> {
@@ -90,6 +73,7 @@ pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &F
         path: path.clone(),
         previous: None,
         zone_review: ZoneReview::new(),
+        lane_review: LaneReview::new(Instant::now()),
         losses: 0,
         losses_since: Instant::now(),
     };
@@ -110,6 +94,7 @@ struct Mover {
     /// The leg before a handover, which matters until both ends have read it.
     previous: Option<PathWatch>,
     zone_review: ZoneReview,
+    lane_review: LaneReview,
     losses: u32,
     losses_since: Instant,
 }
@@ -119,14 +104,17 @@ impl Mover {
     async fn run(&mut self, driver: &Driver) {
         loop {
             self.previous.take_if(|_| driver.stream().is_settled());
-            let has_trouble = tokio::select! {
+            tokio::select! {
                 biased;
-                () = self.trouble(driver) => true,
-                () = self.zone_review_due(driver) => false,
-            };
-            if !has_trouble {
-                Box::pin(self.review_zones(driver)).await;
-                continue;
+                () = self.trouble(driver) => {}
+                () = self.zone_review_due(driver) => {
+                    Box::pin(self.review_zones(driver)).await;
+                    continue;
+                }
+                () = self.lane_review_due(driver) => {
+                    Box::pin(self.review_lane(driver)).await;
+                    continue;
+                }
             }
             // It is boxed, because most streams never move.
             if let Err(error) = Box::pin(self.relocate(driver)).await {
@@ -237,11 +225,13 @@ impl Mover {
     }
 
     async fn attempt(&mut self, driver: &Driver, gateway: SocketAddr, reason: Reason) -> Result<(), LegError> {
-        let wanted = if matches!(reason, Reason::Drain | Reason::Zone) { Move::Handover } else { Move::Repair };
-        let position = driver.stream().position(wanted);
-        let leg = self.opener.open(&self.worker.shared, gateway, position).await?;
+        let is_lane = reason == Reason::Heavy;
+        let position = driver.stream().position(reason.wanted());
+        let leg = self.opener.open(&self.worker.shared, gateway, position, is_lane).await?;
         let is_adopted = driver.adopt(leg.socket, leg.number, leg.kind, leg.received);
-        self.previous = Some(self.path.replace(leg.path));
+        let last_move = LastMove { accept: leg.accept, reason: reason.label(), is_lane };
+        self.previous = Some(self.path.replace(leg.path, last_move));
+        self.lane_review.on_move(reason, driver.stream().delivered(), Instant::now());
         let result = match leg.kind {
             _ if !is_adopted => "reset",
             Move::Handover => "handover",

@@ -75,7 +75,7 @@ impl<'a> RemoteAttempt<'a> {
                 // Nothing was sent yet, so the request can still leave a silent connection for another priority.
                 let leaves = connection.is_silent().then(|| order.reason_to_leave(cluster, connection.path.state()));
                 let Some(reason) = leaves.flatten() else {
-                    target.hops.record(|| gateway_hop(cluster, &connection.accept).with_duration_since(began));
+                    target.hops.record(|| present_gateway_hop(cluster, &connection).with_duration_since(began));
                     tried.remote.push(Arc::clone(&connection.endpoint_stats));
                     let guard = connection.start_request();
                     let connected_at = target.hops.is_enabled().then(Instant::now);
@@ -215,12 +215,23 @@ fn connect_flag(error: &ConnectError) -> ResponseFlag {
     }
 }
 
+/// Describes the leg that a pooled connection has now.
+fn present_gateway_hop(cluster: &ClusterName, connection: &RemoteConnection) -> Hop {
+    let Some(moved) = connection.path.last_move() else { return gateway_hop(cluster, &connection.accept) };
+    let carrier = if moved.is_lane { "a lane of tunnel" } else { "tunnel" };
+    hop_by(cluster, &moved.accept, &format!("{carrier} {} (moved: {})", moved.accept.tunnel, moved.reason))
+}
+
 pub(super) fn gateway_hop(cluster: &ClusterName, accept: &Accept) -> Hop {
+    hop_by(cluster, accept, &format!("tunnel {}", accept.tunnel))
+}
+
+fn hop_by(cluster: &ClusterName, accept: &Accept, way: &str) -> Hop {
     let rtt = Duration::from_micros(accept.rtt_us);
     Hop::new(
         "gateway",
         format!("{} → {}", accept.local_gateway, accept.gateway),
-        format!("{cluster} by tunnel {}, round trip {rtt:?}", accept.tunnel),
+        format!("{cluster} by {way}, round trip {rtt:?}"),
     )
     .with_identity(&accept.gateway_identity)
     .with_link(cluster, accept.rtt_us)

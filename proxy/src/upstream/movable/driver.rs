@@ -78,6 +78,18 @@ impl Driver {
         self.0.borrow_mut().stream.pin();
     }
 
+    /// Asks the peer for a sign of life.
+    pub(crate) fn ping(&self) {
+        let state = &mut *self.0.borrow_mut();
+        state.stream.ping();
+        state.driver.wake_by_ref();
+    }
+
+    /// Records at a server that the leg with this number is a lane.
+    pub(crate) fn mark_lane(&self, number: u64) {
+        self.0.borrow_mut().lane = Some(number);
+    }
+
     /// Goes on on a new leg. `received` is what the peer has stated. Returns false if the stream was reset instead.
     pub(crate) fn adopt(&self, leg: Box<dyn Transport>, number: u64, kind: Move, received: u64) -> bool {
         limit_unsent(&leg);

@@ -25,6 +25,7 @@ pub(crate) struct Arrival {
     pub(crate) socket: TcpStream,
     pub(crate) number: u64,
     pub(crate) client: Position,
+    pub(crate) is_lane: bool,
 }
 
 /// Receives the legs of one stream until it is dropped.
@@ -51,7 +52,7 @@ impl Registry {
             && let Some(client) = entry.key.verify_request(request)
         {
             entry.newest_leg = request.leg;
-            entry.waiting = Some(Arrival { socket, number: request.leg, client });
+            entry.waiting = Some(Arrival { socket, number: request.leg, client, is_lane: request.lane });
             entry.has_arrived.notify_one();
             return Ok(());
         }

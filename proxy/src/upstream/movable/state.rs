@@ -57,6 +57,8 @@ pub(crate) struct State {
     /// True if the session has read since the driver has set its timer.
     pub(super) was_read: bool,
     pub(super) wants_reset: bool,
+    /// At a server, the number of the newest leg that is a lane.
+    pub(super) lane: Option<u64>,
     /// True once the session is dropped.
     pub(super) is_released: bool,
 }
@@ -75,6 +77,7 @@ impl State {
             is_ticking: true,
             was_read: false,
             wants_reset: false,
+            lane: None,
             is_released: false,
         }
     }
@@ -111,8 +114,7 @@ impl State {
     /// Reads once, and acts on what has arrived. That need not be data.
     fn poll_leg(&mut self, cx: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<()> {
         match ready!(self.poll_socket(cx, to)) {
-            // Gateways reset a leg that they lose, so an orderly end means that the client's proxy is gone.
-            Ok(0) if self.role == Role::Server && self.stream.is_source_confirmed() => self.close(),
+            Ok(0) if self.is_end_of_client() => self.close(),
             Ok(0) | Err(_) => self.lose_leg(),
             Ok(_) if self.stream.is_over() => self.close(),
             Ok(_) if self.stream.take_news() => self.driver.wake_by_ref(),
@@ -120,6 +122,12 @@ impl State {
             Ok(_) => self.account.set(self.stream.memory()),
         }
         Poll::Ready(())
+    }
+
+    /// Gateways reset a leg that they lose, so an orderly end means that the client's proxy is gone. That does not hold on a
+    /// lane, where a load balancer may pass on the reset of a gateway as an orderly end.
+    fn is_end_of_client(&mut self) -> bool {
+        self.role == Role::Server && self.stream.is_source_confirmed() && self.stream.source_number() != self.lane
     }
 
     /// Reads once, leaves only the data in `to`, and returns the number of bytes on the wire.

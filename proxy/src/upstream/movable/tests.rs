@@ -97,6 +97,35 @@ async fn a_reset_is_neither_repaired_nor_taken_for_an_end() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_ping_is_answered_across_a_handover_although_no_session_reads() {
+    run(async {
+        let (client, server) = connected();
+        client.driver.ping();
+        assert!(client.driver.stream().awaits_peer());
+        change_leg(&client.driver, &server.driver, 1, Move::Handover);
+        sleep(Duration::from_millis(1)).await;
+        assert!(!client.driver.stream().awaits_peer());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_waits_for_a_repair_after_the_orderly_end_of_a_lane_only() {
+    run(async {
+        for is_lane in [false, true] {
+            let (mut near, far) = duplex(1000);
+            let mut server = start(far, Role::Server);
+            server.driver.mark_lane(if is_lane { 0 } else { 1 });
+            let start_record = near.read_u64().await.unwrap();
+            near.write_u64(start_record).await.unwrap();
+            near.shutdown().await.unwrap();
+            assert_eq!(timeout(Duration::from_secs(1), server.channel.read_u8()).await.is_err(), is_lane);
+        }
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_server_that_ignores_the_offer_gets_and_sends_plain_bytes() {
     let (near, mut far) = duplex(64);

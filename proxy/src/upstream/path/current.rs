@@ -3,6 +3,7 @@
 use std::{cell::RefCell, net::SocketAddr, rc::Rc};
 
 use isthmus_core::name::ClusterName;
+use isthmus_wire::tunnel::Accept;
 
 use super::{PathChange, PathState, PathUpdates, PathWatch};
 
@@ -11,11 +12,20 @@ pub(crate) struct LegPath {
     gateway: SocketAddr,
     tunnel: String,
     watch: PathWatch,
+    /// `None` for the first leg.
+    last_move: Option<Rc<LastMove>>,
+}
+
+/// How a connection has come to its present leg.
+pub(crate) struct LastMove {
+    pub(crate) accept: Accept,
+    pub(crate) reason: &'static str,
+    pub(crate) is_lane: bool,
 }
 
 impl LegPath {
     pub(crate) fn new(updates: &PathUpdates, gateway: SocketAddr, cluster: &ClusterName, tunnel: &str) -> Self {
-        Self { gateway, tunnel: tunnel.to_owned(), watch: updates.watch(gateway, cluster, tunnel) }
+        Self { gateway, tunnel: tunnel.to_owned(), watch: updates.watch(gateway, cluster, tunnel), last_move: None }
     }
 }
 
@@ -59,8 +69,12 @@ impl CurrentPath {
         self.leg.borrow().watch.clone()
     }
 
+    pub(crate) fn last_move(&self) -> Option<Rc<LastMove>> {
+        self.leg.borrow().last_move.clone()
+    }
+
     /// Returns the watch of the leg before.
-    pub(crate) fn replace(&self, leg: LegPath) -> PathWatch {
-        self.leg.replace(leg).watch
+    pub(crate) fn replace(&self, leg: LegPath, last_move: LastMove) -> PathWatch {
+        self.leg.replace(LegPath { last_move: Some(Rc::new(last_move)), ..leg }).watch
     }
 }

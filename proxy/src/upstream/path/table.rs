@@ -10,7 +10,7 @@ use std::{
 };
 
 use isthmus_core::name::ClusterName;
-use isthmus_wire::tunnel::Headroom;
+use isthmus_wire::tunnel::{Headroom, Lanes};
 use tokio::sync::watch;
 
 /// The first protocol version whose gateways keep a silent tunnel open.
@@ -121,6 +121,7 @@ struct PathEntry {
     is_loss_free: Arc<AtomicBool>,
     /// True if a gateway on the path ignores `Header.hash_table`.
     lacks_hash_tables: bool,
+    lanes: Lanes,
     /// By the id that the gateway gave them.
     tunnels: HashMap<String, Status>,
 }
@@ -194,6 +195,14 @@ impl GatewayEntry {
 
     pub(super) fn set_loss_free(&mut self, cluster: &ClusterName, is_loss_free: bool) {
         self.paths.entry(cluster.clone()).or_default().is_loss_free.store(is_loss_free, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_lanes(&mut self, cluster: &ClusterName, lanes: Lanes) {
+        self.paths.entry(cluster.clone()).or_default().lanes = lanes;
+    }
+
+    pub(super) fn lanes(&self, cluster: &ClusterName) -> Lanes {
+        self.paths.get(cluster).map_or(Lanes::Closed, |path| path.lanes)
     }
 
     pub(super) fn set_hash_tables(&mut self, cluster: &ClusterName, has_hash_tables: bool) {

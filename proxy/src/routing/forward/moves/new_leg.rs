@@ -7,7 +7,7 @@ use isthmus_http::{ReadAhead, Transport};
 use isthmus_wire::{
     frame::Kind,
     movable::{Move, Position, StreamKey},
-    tunnel::{Header, OpenResponse, Reason, ResumeResponse, open_response::Outcome},
+    tunnel::{Accept, Header, OpenResponse, Reason, Resume, ResumeResponse, open_response::Outcome},
 };
 use tokio::{io::AsyncWriteExt, time::timeout};
 
@@ -20,6 +20,8 @@ use crate::{
 /// Limit for the answers of the gateways and the server, beyond [`ANSWER_RTTS`] round trips.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 const ANSWER_RTTS: u32 = 3;
+/// For a lane, the local gateway first dials up to four times, in three round trips each.
+const LANE_ANSWER_RTTS: u32 = ANSWER_RTTS + 12;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LegError {
@@ -42,6 +44,7 @@ pub(super) struct NewLeg {
     /// The number of bytes that the server has.
     pub(super) received: u64,
     pub(super) path: LegPath,
+    pub(super) accept: Accept,
 }
 
 pub(super) struct LegOpener {
@@ -75,11 +78,14 @@ impl LegOpener {
         shared: &Shared,
         gateway: SocketAddr,
         position: Position,
+        is_lane: bool,
     ) -> Result<NewLeg, LegError> {
         self.number += 1;
         shared.snapshot.load().zone().clone_into(&mut self.header.source_zone);
-        let header = Header { resume: Some(self.key.request(self.number, position)), ..self.header.clone() };
-        let limit = ANSWER_TIMEOUT + shared.path_updates.rtt(gateway, &self.cluster) * ANSWER_RTTS;
+        let resume = Resume { lane: is_lane, ..self.key.request(self.number, position) };
+        let header = Header { resume: Some(resume), ..self.header.clone() };
+        let round_trips = if is_lane { LANE_ANSWER_RTTS } else { ANSWER_RTTS };
+        let limit = ANSWER_TIMEOUT + shared.path_updates.rtt(gateway, &self.cluster) * round_trips;
         timeout(limit, self.exchange(shared, gateway, &header)).await.map_err(io::Error::from)?
     }
 
@@ -106,7 +112,7 @@ impl LegOpener {
         }
         let kind = self.key.verify_response(self.number, &response).ok_or_else(|| failed("the response is forged"))?;
         let path = LegPath::new(&shared.path_updates, gateway, &self.cluster, &accept.tunnel);
-        Ok(NewLeg { socket: Box::new(socket), number: self.number, kind, received: response.received, path })
+        Ok(NewLeg { socket: Box::new(socket), number: self.number, kind, received: response.received, path, accept })
     }
 }
 
