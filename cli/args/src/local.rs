@@ -114,6 +114,9 @@ pub struct UpArgs {
     /// The clusters through whose gateways two others may reach each other, separated by commas.
     #[arg(long, value_name = "CLUSTER", value_delimiter = ',')]
     pub transit: Vec<ClusterName>,
+    /// Let heavy connections between clusters skip the gateways' encryption; they keep the mTLS of their workloads.
+    #[arg(long)]
+    pub lanes: bool,
     /// The time for which open connections outlive an outage of their link, 3 to 3600 [default: 60].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(3..=3600))]
     pub outage_timeout: Option<u32>,

@@ -65,6 +65,9 @@ pub struct Tuning {
     /// The clusters whose gateways offer transit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub transit: Vec<ClusterName>,
+    /// Whether all gateways have lanes turned on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lanes: bool,
     /// Time without use after which sidecars forget a label set; `None` uses their default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stats_eviction: Option<Duration>,
@@ -84,6 +87,7 @@ impl Default for Tuning {
             gateway_drain_seconds: None,
             outage_timeout_seconds: None,
             transit: vec![],
+            lanes: false,
             stats_eviction: None,
             wan_seed: None,
             log: "info".into(),

@@ -151,6 +151,9 @@ gateway:
   # Lets clusters that cannot reach each other do so through these gateways. This cluster pays for that traffic, and cannot
   # read it.
   transit: false
+  # Lets heavy connections skip the gateways' encryption, with clusters that set it too. They keep the mTLS of their
+  # workloads. Turn it on only after all gateways of this cluster run 0.4.0.
+  lanes: false
   # Seconds for which open connections outlive an outage of their link, from 3 to 3600.
   outageTimeoutSeconds: 60
   # The most MiB that a gateway holds for streams whose readers are slow, from 16 to 65536. Keep it at about a quarter of

@@ -2,6 +2,7 @@
 //! for an upgrade, no request fails at all. Open connections survive both. us-west depends on us-east, so
 //! there is no other cluster to fail over to.
 
+mod lanes;
 mod open_connections;
 mod zones;
 

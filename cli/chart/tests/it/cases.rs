@@ -77,6 +77,7 @@ const CASES: [&[&str]; 32] = [
         "gateway.segmentationOffload=false",
         "gateway.drainDeadlineSeconds=100",
         "gateway.transit=true",
+        "gateway.lanes=true",
         "gateway.outageTimeoutSeconds=10",
         "gateway.streamMemoryMiB=512",
         "gateway.service.annotations.a=b",

@@ -73,6 +73,7 @@ fn spawn(state: &StateDir, up: &UpArgs, log: &Path) -> Result<Child> {
         .args(["--gateways", &up.gateways.to_string()])
         .args(up.no_workloads.then_some("--no-workloads"))
         .args(up.no_ingress.then_some("--no-ingress"))
+        .args(up.lanes.then_some("--lanes"))
         .args(up.witness.then_some("--witness"))
         .args(up.emulate_wan.then_some("--emulate-wan"))
         .args(up.seed.map(|seed| format!("--seed={seed}")))

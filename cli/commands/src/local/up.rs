@@ -40,6 +40,7 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     let plan = if up.witness { bookinfo::with_witness(plan)? } else { plan };
     let plan = if up.emulate_wan { bookinfo::with_namespaces(plan) } else { plan };
     let mut plan = plan.with_transit(&up.transit)?;
+    plan.tuning.lanes = up.lanes;
     plan.tuning.wan_seed = up.seed;
     plan.tuning.outage_timeout_seconds =
         up.outage_timeout.filter(|seconds| *seconds != isthmus_wire::OUTAGE_TIMEOUT_SECONDS);

@@ -124,6 +124,9 @@ impl ConfigBuilder<'_> {
             if let Some(seconds) = tuning.outage_timeout_seconds {
                 config.insert("outage_timeout_seconds".into(), seconds.into());
             }
+            if tuning.lanes {
+                config.insert("lanes".into(), true.into());
+            }
             if tuning.transit.contains(&self.cluster.name) {
                 config.insert("transit".into(), true.into());
             }

@@ -93,6 +93,9 @@ gateway.yaml: |
   {{- if .Values.gateway.transit }}
   transit: true
   {{- end }}
+  {{- if .Values.gateway.lanes }}
+  lanes: true
+  {{- end }}
   {{- if ne (int (.Values.gateway.outageTimeoutSeconds | default 60)) 60 }}
   outage_timeout_seconds: {{ int .Values.gateway.outageTimeoutSeconds }}
   {{- end }}

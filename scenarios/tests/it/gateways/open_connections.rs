@@ -105,7 +105,7 @@ async fn echo_until_stopped(mut connection: impl EchoConnection, stop: Arc<Atomi
     Ok(slowest)
 }
 
-struct Tcp(TcpStream);
+pub struct Tcp(pub TcpStream);
 
 impl EchoConnection for Tcp {
     async fn echo_once(&mut self) -> anyhow::Result<()> {
@@ -129,7 +129,7 @@ impl EchoConnection for Socket {
 }
 
 /// Opens a plain TCP connection. The server sends the first line, so the whole path works when this returns.
-async fn tcp(proxy: SocketAddr) -> anyhow::Result<Tcp> {
+pub async fn tcp(proxy: SocketAddr) -> anyhow::Result<Tcp> {
     let mut stream = connect(proxy, &format!("{ECHO}:9000")).await?;
     line(&mut stream).await?;
     Ok(Tcp(stream))

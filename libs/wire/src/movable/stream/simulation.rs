@@ -202,6 +202,7 @@ impl World {
             55..65 if self.has_faults => self.cut(self.wires.len().saturating_sub(1 + side)),
             65..75 if self.has_faults => self.dropped.extend(self.awaited.take()),
             75..400 => self.send(side),
+            400..410 => self.ends[CLIENT].stream.ping(),
             _ => {}
         }
     }
@@ -226,6 +227,7 @@ impl World {
             }
         }
         self.ends.iter_mut().for_each(|end| end.is_stalled = false);
+        self.run_until("its pings are answered", |end, _| !end.stream.awaits_peer());
         self.run_until("it is idle without a buffer", |end, peer| end.read == peer.sent && end.stream.memory() == 0);
         self.ends.iter_mut().for_each(|end| end.stream.end());
         self.run_until("its end", |end, _| end.stream.is_over());
