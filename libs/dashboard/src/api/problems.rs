@@ -116,6 +116,8 @@ pub enum ProblemKind {
     PortsDiffer,
     /// TCP carries a link, and the kernel of a gateway lacks BBR.
     NoBbr,
+    /// A gateway is short of CPU time, and a heavy link of it has no lanes.
+    GatewayBusy,
     /// The certificate authority of a cluster expires within 30 days.
     AuthorityExpiring,
     /// One of several clusters has the only vote.

@@ -51,7 +51,9 @@ fn has_held(state: &State, peer: &Peer) -> bool {
 /// A finding is about a link. It cannot claim another kind, such as one that takes the headline.
 fn kind_of(finding: &LinkFinding) -> ProblemKind {
     let kind: ProblemKind = serde_json::from_value(finding.kind.as_str().into()).unwrap_or_default();
-    if kind.degrades_link() || matches!(kind, ProblemKind::NotReplicating | ProblemKind::NoBbr) {
+    if kind.degrades_link()
+        || matches!(kind, ProblemKind::NotReplicating | ProblemKind::NoBbr | ProblemKind::GatewayBusy)
+    {
         kind
     } else {
         ProblemKind::Other
@@ -102,6 +104,13 @@ fn of_finding(state: &State, from: &ClusterName, to: &ClusterName, finding: &Lin
         ProblemKind::NoBbr => {
             let remedy = "let UDP pass between the gateways, or run `modprobe tcp_bbr` on their nodes and restart them";
             // The link is as fast as any other for as long as it loses no packets.
+            return Some(Symptom::new(kind, finding.message.clone()).remedy(remedy).notice());
+        }
+        ProblemKind::GatewayBusy => {
+            let remedy = format!(
+                "give the gateways of {from} more CPU, or set `gateway.lanes=true` in {from} and {to}; heavy connections \
+                 then skip the second encryption"
+            );
             return Some(Symptom::new(kind, finding.message.clone()).remedy(remedy).notice());
         }
         _ => String::new(),

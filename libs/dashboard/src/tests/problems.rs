@@ -105,6 +105,15 @@ fn a_mesh_that_starts_is_quiet() {
 }
 
 #[test]
+fn a_busy_gateway_is_a_notice_that_suggests_lanes() {
+    let busy = east_from_west(|peer| peer.link.findings = vec![finding("gatewayBusy")]);
+    let situation = run(&mut Sample::new(3, 3), 4, busy);
+    assert_eq!(kinds(&situation), [ProblemKind::GatewayBusy]);
+    assert_eq!(situation.level, Level::Ok);
+    assert!(situation.problems[0].remedy.contains("gateway.lanes=true"));
+}
+
+#[test]
 fn a_link_without_bbr_is_a_notice_in_a_healthy_mesh() {
     let without_bbr = east_from_west(|peer| peer.link.findings = vec![finding("noBbr")]);
     let situation = run(&mut Sample::new(3, 3), 4, without_bbr);

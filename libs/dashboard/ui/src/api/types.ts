@@ -89,6 +89,7 @@ export type ProblemKind =
   | "unhealthy"
   | "portsDiffer"
   | "noBbr"
+  | "gatewayBusy"
   | "authorityExpiring"
   | "singleVoter"
   | "other";

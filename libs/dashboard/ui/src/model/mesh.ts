@@ -34,7 +34,9 @@ export const clusterState = (cluster: Cluster) =>
 
 /** A link with a finding carries requests, but not as it should. */
 export const linkState = (link: Link) =>
-  link.state === "up" && link.findings.some(({ kind }) => kind !== "noBbr") ? "degraded" : link.state;
+  link.state === "up" && link.findings.some(({ kind }) => kind !== "noBbr" && kind !== "gatewayBusy")
+    ? "degraded"
+    : link.state;
 
 export const isSilent = (cluster: Cluster) => cluster.health === "down" || !cluster.reporting;
 
