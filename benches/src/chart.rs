@@ -123,7 +123,7 @@ fn groups(reports: &[RowReport], way: Way) -> Vec<Group<'_>> {
         reports: on_way().filter(|report| report.row.traffic.protocol == protocol).collect(),
     };
     let mut groups = match way {
-        Way::Pair | Way::Remote => Vec::from(Protocol::ALL.map(of_protocol)),
+        Way::Pair | Way::Remote | Way::Lanes => Vec::from(Protocol::ALL.map(of_protocol)),
         Way::TcpTunnel => vec![Group { label: "without UDP", reports: on_way().collect() }],
     };
     groups.retain(|group| !group.reports.is_empty());

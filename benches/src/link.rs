@@ -42,6 +42,8 @@ pub struct Tunnels {
     pub admin: Target,
     /// The expected transport.
     pub transport: Transport,
+    /// True if lanes are expected to carry the heavy streams.
+    pub has_lanes: bool,
 }
 
 /// An entry of `GET /tunnels`.
@@ -53,6 +55,8 @@ struct Tunnel {
     carries_new_streams: Option<bool>,
     bytes_sent: u64,
     bytes_received: u64,
+    #[serde(default)]
+    bytes_on_lanes: u64,
     mtu: u32,
 }
 
@@ -74,6 +78,14 @@ impl Tunnels {
     /// Fails if a tunnel's packets are too large, or if the gateway does not answer.
     pub fn carried_bytes(&self) -> Result<u64> {
         carried_bytes(&self.read()?, self.transport)
+    }
+
+    /// The bytes that lanes have carried so far, in both directions.
+    ///
+    /// # Errors
+    /// Fails if the gateway does not answer.
+    pub fn bytes_on_lanes(&self) -> Result<u64> {
+        Ok(self.read()?.iter().map(|tunnel| tunnel.bytes_on_lanes).sum())
     }
 
     fn read(&self) -> Result<Vec<Tunnel>> {

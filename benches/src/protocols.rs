@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Result;
 
-pub use self::turn::WARM_UP;
+pub use self::turn::{LANES_WARM_UP, WARM_UP};
 use self::{
     report::{Failure, RowReport},
     turn::Turn,
@@ -57,6 +57,10 @@ impl Bench<'_> {
     fn deploy(&self, way: Way) -> Result<BTreeMap<ProxyUnderTest, Deployment>> {
         let mut deployments = BTreeMap::new();
         for proxy in self.plan.proxies.iter().copied().filter(|proxy| *proxy != ProxyUnderTest::Nginx) {
+            // The rows of `remote` have HAProxy and the baseline, which may be a release without lanes.
+            if way == Way::Lanes && matches!(proxy, ProxyUnderTest::Baseline | ProxyUnderTest::Haproxy) {
+                continue;
+            }
             eprintln!("{}: starting {}", way.name(), proxy.name());
             match proxies::deploy(proxy, way, self.workspace, self.backend) {
                 Ok(deployment) => {

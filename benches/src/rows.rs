@@ -19,6 +19,8 @@ pub enum Way {
     Remote,
     /// The same between clusters that publish no UDP address, so the tunnel of Isthmus is TCP.
     TcpTunnel,
+    /// As `Remote`, with lanes turned on in both clusters.
+    Lanes,
 }
 
 /// One kind of traffic on one way.
@@ -41,7 +43,7 @@ pub struct Bounds {
 
 impl Way {
     /// All ways, in the order of the results page.
-    pub const ALL: [Self; 3] = [Self::Pair, Self::Remote, Self::TcpTunnel];
+    pub const ALL: [Self; 4] = [Self::Pair, Self::Remote, Self::TcpTunnel, Self::Lanes];
 
     /// The word in the name of a row.
     #[must_use]
@@ -50,6 +52,7 @@ impl Way {
             Self::Pair => "pair",
             Self::Remote => "remote",
             Self::TcpTunnel => "tcp-tunnel",
+            Self::Lanes => "lanes",
         }
     }
 
@@ -60,6 +63,7 @@ impl Way {
             Self::Pair => "In a cluster",
             Self::Remote => "Between clusters",
             Self::TcpTunnel => "Between clusters, without UDP",
+            Self::Lanes => "Between clusters, with lanes",
         }
     }
 }
@@ -75,7 +79,9 @@ impl Row {
             Protocol::Tcp => row.traffic.bytes == LARGE,
             Protocol::Http2 => false,
         };
-        on(Way::Pair).chain(on(Way::Remote)).chain(on(Way::TcpTunnel).filter(shows_tunnel)).collect()
+        let is_heavy = |row: &Self| matches!(row.traffic.pattern, Pattern::Download | Pattern::Upload);
+        let variants = on(Way::TcpTunnel).filter(shows_tunnel).chain(on(Way::Lanes).filter(is_heavy));
+        on(Way::Pair).chain(on(Way::Remote)).chain(variants).collect()
     }
 
     /// The rows that match one of `filters`, or all rows without filters. A row matches a filter if its name has all
@@ -137,6 +143,7 @@ impl Row {
             Way::Pair => Some(pair),
             Way::Remote => Some(remote),
             Way::TcpTunnel => None,
+            Way::Lanes => Some(bounds(1.40, 1.00)),
         }
     }
 }
@@ -172,7 +179,7 @@ mod tests {
     #[test]
     fn goals_are_stricter_than_required_bounds() {
         let bounds: Vec<_> = Row::all().into_iter().filter_map(Row::bounds).collect();
-        assert_eq!(bounds.len(), 28);
+        assert_eq!(bounds.len(), 36);
         assert!(bounds.iter().all(|bounds| bounds.goal < bounds.required));
     }
 }

@@ -29,6 +29,9 @@ use crate::{
 /// The time from the start of a load to the start of its measurement.
 pub const WARM_UP: Duration = Duration::from_millis(200);
 
+/// The same with lanes. A stream that was idle asks for its lane at its second tick, after 2 s.
+pub const LANES_WARM_UP: Duration = Duration::from_secs(3);
+
 /// What is measured.
 pub(super) struct Turn<'a> {
     pub workspace: &'a Workspace,
@@ -82,9 +85,13 @@ impl Turn<'_> {
     }
 
     fn run_h2load(&self) -> Result<Interval> {
-        let deadline = Instant::now() + self.duration;
-        let load = Load::start(self.workspace, self.backend, self.address(), self.traffic, self.duration)?;
-        thread::sleep(WARM_UP);
+        let lanes = self.deployment.tunnels.as_ref().filter(|tunnels| tunnels.has_lanes);
+        let warm_up = if lanes.is_some() { LANES_WARM_UP } else { WARM_UP };
+        let duration = self.duration + warm_up - WARM_UP;
+        let deadline = Instant::now() + duration;
+        let load = Load::start(self.workspace, self.backend, self.address(), self.traffic, duration)?;
+        thread::sleep(warm_up);
+        let on_lanes_before = lanes.map(Tunnels::bytes_on_lanes).transpose()?;
         let start = SystemTime::now();
         let before = self.read_clocks()?;
         // The timer of h2load began a little later, so the load outlasts this sleep.
@@ -92,6 +99,12 @@ impl Turn<'_> {
         let end = SystemTime::now();
         let cpu = self.cpu_since(&before)?;
         let latencies = load.finish(&(start..end))?;
+        if let Some((tunnels, before)) = lanes.zip(on_lanes_before) {
+            let carried = tunnels.bytes_on_lanes()?.saturating_sub(before);
+            let payload = latencies.count() * self.traffic.bytes as u64;
+            // A pool may begin to use another connection at any time, and that starts in the tunnel.
+            ensure!(carried >= payload / 5 * 4, "lanes carried only {carried} of {payload} bytes");
+        }
         let percentile =
             |percent| latencies.percentile(percent).context("no request ended during the measurement; raise --seconds");
         Ok(Interval {

@@ -21,7 +21,7 @@ use super::{RunningProxy, set};
 use crate::{
     case::{Case, Role},
     http::Target,
-    link::Transport,
+    rows::Way,
     workspace::{Workspace, address},
 };
 
@@ -67,7 +67,7 @@ pub fn start(case: Case, workspace: &Workspace, build: &Build) -> Result<Running
         Case::Pair => pair(workspace, build),
         Case::Remote => {
             let service = Service { yaml: SERVICE.to_owned(), application: workspace.backend.ip() };
-            Ok(remote::deploy(workspace, build, &service, Transport::Quic)?.running)
+            Ok(remote::deploy(workspace, build, &service, Way::Remote)?.running)
         }
     }
 }

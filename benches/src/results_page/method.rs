@@ -9,7 +9,7 @@ use crate::{
     load::CONNECTIONS,
     measure::Plan,
     memory::{IDLE_TIME, RESPONSE_BYTES},
-    protocols::WARM_UP,
+    protocols::{LANES_WARM_UP, WARM_UP},
     traffic::size_text,
     workspace::BODY_BYTES,
 };
@@ -38,6 +38,7 @@ Measured: {versions}."
 pub(super) fn protocols(plan: &Plan) -> String {
     let seconds = plan.seconds;
     let warm_up = WARM_UP.as_millis();
+    let lanes_warm_up = LANES_WARM_UP.as_secs();
     let message = size_text(MESSAGE_BYTES);
     format!(
         "### Method
@@ -55,6 +56,7 @@ pub(super) fn protocols(plan: &Plan) -> String {
 - HAProxy writes each line of its log at once. It is left out of gRPC downloads, some of which fail through version 2.6.
 - Packets between clusters have at most {MTU} bytes. The benchmark checks the datagram size of each QUIC tunnel, and that each gateway that takes TCP limits segments to {MAX_SEGMENT} bytes. The kernel still passes packets on in batches, as it does to a network card with segmentation offload.
 - CPU time and requests are counted from {warm_up} ms after the start of h2load, which leaves out the handshakes of its connections. A load lasts {seconds} s, and half as long for HAProxy and in rows without bounds.
+- With lanes, the count begins after {lanes_warm_up} s, and lanes must carry four fifths of the bytes. Connections that last less than a second or two cost as much as without lanes.
 - `÷ envoy` is the CPU time of Isthmus divided by that of Envoy. Latencies are those at full load. A proxy with a failed request has no figures in that row."
     )
 }

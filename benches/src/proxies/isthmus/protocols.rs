@@ -12,7 +12,6 @@ use crate::{
     backend::Backend,
     case::Role,
     http::Target,
-    link::Transport,
     proxies::{Deployment, RunningProxy},
     rows::Way,
     traffic::Protocol,
@@ -29,8 +28,7 @@ pub(in crate::proxies) fn deploy(
     let service = Service { yaml: service_yaml(), application: backend.address.into() };
     match way {
         Way::Pair => pair(workspace, build, &service),
-        Way::Remote => remote::deploy(workspace, build, &service, Transport::Quic),
-        Way::TcpTunnel => remote::deploy(workspace, build, &service, Transport::Tcp),
+        Way::Remote | Way::TcpTunnel | Way::Lanes => remote::deploy(workspace, build, &service, way),
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{
     link::{Transport, Tunnels},
     process::Process,
     proxies::{Deployment, RunningProxy, set},
+    rows::Way,
     workspace::Workspace,
 };
 
@@ -41,13 +42,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Validity of the token with which the second cluster joins.
 const TOKEN_TTL: Duration = Duration::from_secs(600);
 
-/// Starts both clusters and joins them, and waits until their tunnels use `transport`.
-pub(super) fn deploy(
-    workspace: &Workspace,
-    build: &Build,
-    service: &Service,
-    transport: Transport,
-) -> Result<Deployment> {
+/// Starts both clusters and joins them, and waits until their tunnels use the transport of `way`.
+pub(super) fn deploy(workspace: &Workspace, build: &Build, service: &Service, way: Way) -> Result<Deployment> {
+    let transport = if way == Way::TcpTunnel { Transport::Tcp } else { Transport::Quic };
+    let has_lanes = way == Way::Lanes;
     let [east, west] = CLUSTERS;
     let number = build.first_number;
     let mesh = Mesh::prepare(
@@ -61,7 +59,9 @@ pub(super) fn deploy(
     let mut tcp_gateways = Vec::new();
     for cluster in CLUSTERS {
         let tcp_only = (transport == Transport::Tcp).then_some(mesh.gateway_address(cluster)?);
-        tcp_gateways.extend(tcp_only);
+        if way != Way::Remote {
+            tcp_gateways.push(mesh.gateway_address(cluster)?);
+        }
         control_planes.push(mesh.start(cluster, "control", |config| {
             if let Some(gateway) = tcp_only {
                 set(config, "advertise_gateways", json!({ "udp": [], "tcp": [gateway] }));
@@ -69,7 +69,14 @@ pub(super) fn deploy(
         })?);
         control_planes.push(mesh.start(cluster, "federation", |_| {})?);
     }
-    let gateways = [mesh.start(east, "gateway", |_| {})?, mesh.start(west, "gateway", |_| {})?];
+    let start_gateway = |cluster| {
+        mesh.start(cluster, "gateway", |config| {
+            if has_lanes {
+                set(config, "lanes", json!(true));
+            }
+        })
+    };
+    let gateways = [start_gateway(east)?, start_gateway(west)?];
     let server = mesh.start_logging_server(west, service)?;
     let client = mesh.start_logging_client(east)?;
     let members = [mesh.admin(east, "federation")?.address, mesh.admin(west, "federation")?.address];
@@ -95,7 +102,7 @@ pub(super) fn deploy(
     };
     running.target.address = mesh.wait_for_service_address(east, "client", || running.check())?;
     // A pooled connection stays on the tunnel that it began on, so no request is sent before the right tunnel is up.
-    let tunnels = Tunnels { admin: mesh.admin(east, "gateway")?, transport };
+    let tunnels = Tunnels { admin: mesh.admin(east, "gateway")?, transport, has_lanes };
     http::wait_for(|| tunnels.check_ready(), || running.check())?;
     Ok(Deployment { running, tunnels: Some(tunnels), tcp_gateways })
 }
