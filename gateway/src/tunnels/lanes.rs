@@ -31,7 +31,7 @@ struct Conditions {
     has_bbr: bool,
 }
 
-/// Returns true where lanes are allowed. `benches/failover/link_figures BINARY lanes` measures where they pay.
+/// Returns true where lanes are allowed. `benches/failover/lane_figures` measures where they pay.
 fn allows_lanes(path: Conditions) -> bool {
     const SHORT_RTT: Duration = Duration::from_millis(5);
     const RTT_MARGIN: Duration = Duration::from_millis(25);
