@@ -27,9 +27,8 @@ pub struct Pick {
 impl Tunnels {
     /// Selects the tunnel for a new stream among those that `is_allowed` accepts and that are not in `tried`. Preferred
     /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the fewest
-    /// streams, then those of the calling worker; ties are broken at random.
-    /// A suspect tunnel is selected only if `accepts_suspect` is true and the path is
-    /// not lost.
+    /// streams, then those of the calling worker; ties are broken at random. A suspect tunnel is selected only if
+    /// `accepts_suspect` is true and the path is not lost.
     #[must_use]
     pub fn pick(
         &self,
