@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use prometheus::Registry;
 use tokio::{
     signal::unix::{SignalKind, signal},
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
 };
 
 use super::{
@@ -45,8 +45,11 @@ use crate::{
 
 /// Bytes that may wait for a file.
 const FILE_QUEUE_BYTES: usize = 4 << 20;
-/// Bytes that may wait for a collector. They are one request, and gRPC servers take 4 MiB by default.
-const COLLECTOR_QUEUE_BYTES: usize = 2 << 20;
+/// Bytes of one request to a collector. gRPC servers take 4 MiB by default.
+const BATCH_BYTES: usize = 2 << 20;
+/// The further batches that may wait while collectors are away. The limit is for the whole process, because a node proxy
+/// has queues for each of its pods.
+static SPARE_BATCHES: Semaphore = Semaphore::const_new(8);
 /// How long a sidecar that ends waits for its outputs.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -193,9 +196,9 @@ impl Outputs {
 
     fn open(&self, destination: Destination) -> Sender {
         let (sender, receiver) = match destination {
-            Destination::File(_) => self.counters.queue("log_file", FILE_QUEUE_BYTES),
-            Destination::Logs(_) => self.counters.queue("log_otlp", COLLECTOR_QUEUE_BYTES),
-            Destination::Spans(_) => self.counters.queue("spans", COLLECTOR_QUEUE_BYTES),
+            Destination::File(_) => self.counters.queue("log_file", FILE_QUEUE_BYTES, None),
+            Destination::Logs(_) => self.counters.queue("log_otlp", BATCH_BYTES, Some(&SPARE_BATCHES)),
+            Destination::Spans(_) => self.counters.queue("spans", BATCH_BYTES, Some(&SPARE_BATCHES)),
         };
         match destination {
             Destination::File(path) => access_log::spawn(path, receiver, Arc::clone(&self.rotations)),

@@ -1,14 +1,18 @@
 //! The bounded queue between requests and an output. Entries are appended to one buffer, which the output takes whole, so
-//! a request neither allocates nor waits. What does not fit is dropped and counted.
+//! a request neither allocates nor waits. A full buffer is set aside if the queue can borrow another one. What still does
+//! not fit is dropped and counted.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Registry};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use crate::metrics::catalog;
 
@@ -17,11 +21,28 @@ use crate::metrics::catalog;
 pub(crate) struct Batch {
     pub(crate) bytes: Vec<u8>,
     pub(crate) entries: u64,
+    /// A batch that was set aside counts against the spare buffers until it is dropped.
+    permit: Option<SemaphorePermit<'static>>,
+}
+
+impl Batch {
+    /// Returns true if newer entries wait behind it. They do not wake the output again.
+    pub(crate) fn has_successor(&self) -> bool {
+        self.permit.is_some()
+    }
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// The batches that were set aside, oldest first.
+    full: VecDeque<Batch>,
+    /// The batch that takes new entries. It has at least one entry while there are full batches.
+    open: Batch,
 }
 
 #[derive(Default)]
 struct State {
-    waiting: Mutex<Batch>,
+    waiting: Mutex<Waiting>,
     /// Entries that the output has taken and not finished.
     taken: AtomicU64,
     /// Entries that did not fit since the last batch.
@@ -32,7 +53,9 @@ struct State {
 #[derive(Clone)]
 pub(crate) struct Sender {
     state: Arc<State>,
+    /// Bytes of one buffer.
     max_bytes: usize,
+    spare_buffers: Option<&'static Semaphore>,
     wake: mpsc::Sender<()>,
     overflow: IntCounter,
 }
@@ -56,24 +79,36 @@ impl Counters {
     }
 
     /// Returns a new queue that counts under the name of its output.
-    pub(super) fn queue(&self, output: &str, max_bytes: usize) -> (Sender, Receiver) {
+    pub(super) fn queue(
+        &self,
+        output: &str,
+        max_bytes: usize,
+        spare_buffers: Option<&'static Semaphore>,
+    ) -> (Sender, Receiver) {
         let [delivered, overflow, failed] =
             ["delivered", "queue_full", "failed"].map(|result| self.0.with_label_values(&[output, result]));
-        let (state, (wake, woken)) = (Arc::<State>::default(), mpsc::channel(1));
-        (Sender { state: Arc::clone(&state), max_bytes, wake, overflow }, Receiver { state, woken, delivered, failed })
+        let state = Arc::<State>::default();
+        let (wake, woken) = mpsc::channel(1);
+        let sender = Sender { state: Arc::clone(&state), max_bytes, spare_buffers, wake, overflow };
+        (sender, Receiver { state, woken, delivered, failed })
     }
 }
 
 impl Sender {
     pub(super) fn push(&self, entry: &[u8]) {
         let mut waiting = self.state.waiting.lock();
-        if waiting.bytes.len() + entry.len() > self.max_bytes {
-            self.state.dropped.fetch_add(1, Ordering::Relaxed);
-            return self.overflow.inc();
+        if waiting.open.bytes.len() + entry.len() > self.max_bytes {
+            let spare = self.spare_buffers.filter(|_| entry.len() <= self.max_bytes);
+            let Some(permit) = spare.and_then(|spare| spare.try_acquire().ok()) else {
+                self.state.dropped.fetch_add(1, Ordering::Relaxed);
+                return self.overflow.inc();
+            };
+            let full = Batch { permit: Some(permit), ..std::mem::take(&mut waiting.open) };
+            waiting.full.push_back(full);
         }
-        waiting.bytes.extend_from_slice(entry);
-        waiting.entries += 1;
-        if waiting.entries == 1 {
+        waiting.open.bytes.extend_from_slice(entry);
+        waiting.open.entries += 1;
+        if waiting.open.entries == 1 {
             drop(waiting);
             self.wake();
         }
@@ -86,17 +121,23 @@ impl Sender {
 
     /// Returns true if the output has finished all entries, or has ended.
     pub(super) fn is_flushed(&self) -> bool {
-        self.wake.is_closed() || self.state.waiting.lock().entries == 0 && self.state.taken.load(Ordering::Relaxed) == 0
+        self.wake.is_closed()
+            || self.state.waiting.lock().open.entries == 0 && self.state.taken.load(Ordering::Relaxed) == 0
     }
 }
 
 impl Receiver {
+    /// Takes the oldest batch.
     pub(crate) fn take(&self) -> Batch {
         let mut waiting = self.state.waiting.lock();
-        self.state.taken.store(waiting.entries, Ordering::Relaxed);
-        // The next batch is likely about as large.
-        let next = Batch { bytes: Vec::with_capacity(waiting.bytes.len().min(256 << 10)), entries: 0 };
-        std::mem::replace(&mut waiting, next)
+        let full = waiting.full.pop_front();
+        let batch = full.unwrap_or_else(|| {
+            // The next batch is likely about as large.
+            let bytes = Vec::with_capacity(waiting.open.bytes.len().min(256 << 10));
+            std::mem::replace(&mut waiting.open, Batch { bytes, ..Batch::default() })
+        });
+        self.state.taken.store(batch.entries, Ordering::Relaxed);
+        batch
     }
 
     /// Counts the taken entries, of which some are lost. Returns how many did not fit into the queue meanwhile.
@@ -114,7 +155,7 @@ mod tests {
 
     #[test]
     fn every_entry_is_delivered_or_counted_as_lost() {
-        let (sender, mut receiver) = Counters::new(&Registry::new()).unwrap().queue("spans", 5);
+        let (sender, mut receiver) = Counters::new(&Registry::new()).unwrap().queue("spans", 5, None);
         [b"ab", b"cd", b"ef"].iter().for_each(|entry| sender.push(*entry));
         assert!(receiver.woken.try_recv().is_ok());
         assert_eq!(receiver.take().bytes, b"abcd");
@@ -125,5 +166,25 @@ mod tests {
         sender.push(b"gh");
         drop(sender);
         assert!(receiver.woken.try_recv().is_ok(), "the last entries outlive the sender");
+    }
+
+    #[test]
+    fn queues_share_the_spare_buffers_and_each_keeps_its_own() {
+        static SPARE: Semaphore = Semaphore::const_new(2);
+        let counters = Counters::new(&Registry::new()).unwrap();
+        let (busy, of_busy) = counters.queue("spans", 2, Some(&SPARE));
+        let (quiet, of_quiet) = counters.queue("log_otlp", 2, Some(&SPARE));
+        ["too long", "ab", "cd", "ef", "gh"].iter().for_each(|entry| busy.push(entry.as_bytes()));
+        quiet.push(b"ij");
+        assert_eq!(of_quiet.take().bytes, b"ij");
+        for (bytes, has_successor) in [(b"ab", true), (b"cd", true), (b"ef", false)] {
+            assert!(!busy.is_flushed());
+            let batch = of_busy.take();
+            assert_eq!(batch.bytes, bytes);
+            assert_eq!(batch.has_successor(), has_successor);
+            of_busy.finish(0);
+        }
+        assert_eq!(busy.overflow.get(), 2);
+        assert_eq!(SPARE.available_permits(), 2);
     }
 }

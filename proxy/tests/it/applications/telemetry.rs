@@ -2,7 +2,10 @@
 
 use std::{
     net::SocketAddr,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicI32, Ordering},
+    },
 };
 
 use axum::{
@@ -35,6 +38,8 @@ struct Mesh {
     application: SocketAddr,
     exports: Arc<Mutex<Vec<(Uri, HeaderMap, Bytes)>>>,
     hanging: Arc<Notify>,
+    /// How many further exports the collector answers with UNAVAILABLE.
+    refusals: Arc<AtomicI32>,
 }
 
 impl Mesh {
@@ -42,9 +47,14 @@ impl Mesh {
         let listener = TcpListener::bind((application_address(number, 0), 0)).await.unwrap();
         let application = listener.local_addr().unwrap();
         let ways = Ways::start(number, &[(PORT, Protocol::Http)], &[(0, [(PORT, application.port())].into())]).await;
-        let mesh = Self { ways, application, exports: Arc::default(), hanging: Arc::default() };
+        let mesh =
+            Self { ways, application, exports: Arc::default(), hanging: Arc::default(), refusals: Arc::default() };
         let (exports, hanging) = (Arc::clone(&mesh.exports), Arc::clone(&mesh.hanging));
+        let refusals = Arc::clone(&mesh.refusals);
         let collect = move |uri: Uri, headers: HeaderMap, body: Bytes| async move {
+            if refusals.fetch_sub(1, Ordering::Relaxed) > 0 {
+                return [("grpc-status", "14")];
+            }
             let prefix = if headers["content-type"] == "application/grpc" { 5 } else { 0 };
             exports.lock().unwrap().push((uri, headers, body.slice(prefix..)));
             [("grpc-status", "0")]
@@ -146,6 +156,8 @@ async fn a_cancelled_request_has_spans_and_those_that_a_collector_refuses_are_co
     sending.send_reset(h2::Reason::CANCEL);
     assert!(mesh.chain(&[], 2).await.iter().all(|span| span.status.is_some()));
 
+    spans_wait_for_a_collector_that_is_away(&mesh).await;
+
     let mut refusing = mesh.collector();
     refusing["http"] = json!({ "path": "/echo" });
     mesh.trace(refusing, 100).await;
@@ -155,6 +167,13 @@ async fn a_cancelled_request_has_spans_and_those_that_a_collector_refuses_are_co
         if metric(&text, "isthmus_proxy_telemetry_entries_total", "failed") == 3 { Ok(()) } else { Err(text) }
     })
     .await;
+}
+
+async fn spans_wait_for_a_collector_that_is_away(mesh: &Mesh) {
+    // Two sidecars report, so at least one of them fails four times.
+    mesh.refusals.store(7, Ordering::Relaxed);
+    mesh.echo(&format!("b3: {:016x}-{:016x}-1", 9, 7)).await;
+    mesh.chain(&7u64.to_be_bytes(), 4).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
