@@ -21,7 +21,7 @@ pub fn check(name: &str, value: &str) -> Result<(), String> {
     if value.contains(is_forbidden) {
         return Err(format!("the value of {name} has a line break or another control character; write it in one line"));
     }
-    Template::try_from(value.to_owned()).map(drop)
+    Template::try_from(value.to_owned())?.check_names()
 }
 
 fn is_forbidden(letter: char) -> bool {

@@ -1,8 +1,9 @@
-//! Expressions in CEL over the attributes of a request. Unknown names are errors when the expression is read, and not
+//! Expressions in CEL over the attributes of a request. Unknown names are found when the expression is read, and not
 //! when a request ends.
 
 mod bind;
 pub(super) mod names;
+mod time_parts;
 
 use std::sync::{Arc, LazyLock};
 
@@ -39,6 +40,23 @@ struct Program {
 }
 
 impl Expression {
+    /// Reads an expression in which an unknown name stands for a missing attribute, as in Envoy.
+    pub(super) fn with_unknown_names(source: &str) -> Result<Self, String> {
+        if source.len() > MAX_LENGTH {
+            return Err(format!("the expression has {} bytes; the limit is {MAX_LENGTH}", source.len()));
+        }
+        let mut tree = PrattParser::new().max_recursion_depth(MAX_DEPTH).parse(source).map_err(|errors| {
+            format!("{source:?} is not CEL: {}", errors.errors.first().map_or("", |error| &error.msg))
+        })?;
+        let mut variables = Variables::default();
+        let result = variables.bind(&mut tree.expr, 0).map_err(|reason| format!("{source:?}: {reason}"))?;
+        Ok(Self(Arc::new(Program { source: source.into(), tree, variables, result })))
+    }
+
+    pub(super) fn unknown_names(&self) -> &[String] {
+        &self.0.variables.unknown_names
+    }
+
     /// Returns true if the result is `true`. An expression that needs a missing attribute has no result.
     pub fn is_true(&self, request: &impl Attributes) -> bool {
         matches!(self.evaluate(request), Some(cel::Value::Bool(true)))
@@ -64,20 +82,24 @@ impl Expression {
 
     /// Returns the attributes that it reads.
     pub fn attributes(&self) -> impl Iterator<Item = &Attribute> {
-        self.0.variables.0.iter().filter_map(|(_, variable)| match variable {
+        self.0.variables.bound.iter().filter_map(|(_, variable)| match variable {
             Variable::Value(attribute) | Variable::IsSet(attribute) => Some(attribute),
-            Variable::Matches(..) => None,
+            Variable::Matches(..) | Variable::TimePart(..) => None,
         })
     }
 
     fn evaluate(&self, request: &impl Attributes) -> Option<cel::Value> {
         let mut context = Context::with_env(Arc::clone(&FUNCTIONS));
-        for (name, variable) in &self.0.variables.0 {
+        for (name, variable) in &self.0.variables.bound {
             let value = match variable {
                 Variable::Value(attribute) => request.value(attribute).map(to_cel),
                 Variable::IsSet(attribute) => Some(cel::Value::Bool(request.value(attribute).is_some())),
                 Variable::Matches(text, regex) => match context.resolve(text) {
                     Ok(cel::Value::String(text)) => Some(cel::Value::Bool(regex.is_match(&text))),
+                    _ => None,
+                },
+                Variable::TimePart(time, accessor) => match context.resolve(time) {
+                    Ok(cel::Value::Int(nanoseconds)) => Some(cel::Value::Int(accessor(nanoseconds))),
                     _ => None,
                 },
             };
@@ -102,16 +124,17 @@ impl std::str::FromStr for Expression {
     type Err = String;
 
     fn from_str(source: &str) -> Result<Self, String> {
-        if source.len() > MAX_LENGTH {
-            return Err(format!("the expression has {} bytes; the limit is {MAX_LENGTH}", source.len()));
+        let expression = Self::with_unknown_names(source)?;
+        if let Some(name) = expression.unknown_names().first() {
+            return Err(format!("{source:?}: {}", no_attribute(name)));
         }
-        let mut tree = PrattParser::new().max_recursion_depth(MAX_DEPTH).parse(source).map_err(|errors| {
-            format!("{source:?} is not CEL: {}", errors.errors.first().map_or("", |error| &error.msg))
-        })?;
-        let mut variables = Variables::default();
-        let result = variables.bind(&mut tree.expr, 0).map_err(|reason| format!("{source:?}: {reason}"))?;
-        Ok(Self(Arc::new(Program { source: source.into(), tree, variables, result })))
+        Ok(expression)
     }
+}
+
+/// Says that a name is unknown, and what to do.
+pub(super) fn no_attribute(name: &str) -> String {
+    format!("there is no attribute {name}; see docs/reference/attributes.md, or put a fixed text in single quotes")
 }
 
 impl TryFrom<String> for Expression {

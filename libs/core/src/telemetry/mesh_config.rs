@@ -189,6 +189,17 @@ impl MeshConfig {
         Ok(())
     }
 
+    /// Returns the fields with a log format that is valid but lacks a value, each with the reason.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        let default = ("accessLogFormat".to_owned(), self.log_format().and_then(|format| format.check_names()));
+        let providers = self.extension_providers.iter().enumerate();
+        let providers =
+            providers.map(|(index, provider)| (format!("extensionProviders[{index}]"), provider.check_log_names()));
+        let faults = providers.chain([default]).filter_map(|(field, checked)| Some((field, checked.err()?)));
+        faults.map(|(field, reason)| (field, format!("the log lacks a value: {reason}"))).collect()
+    }
+
     fn validate_trust_domains(&self) -> Result<(), (String, String)> {
         let lists = [("trustDomain", self.trust_domain.as_slice()), ("trustDomainAliases", &self.trust_domain_aliases)];
         for (field, names) in lists {

@@ -79,10 +79,21 @@ impl Provider {
         if let Some(http) = &self.envoy_ext_authz_http {
             validate_path(&http.path_prefix)?;
             for (name, value) in &http.include_additional_headers_in_check {
-                validate_header(name, value).and(Template::try_from(value.clone()))?;
+                validate_header(name, value).and(Template::try_from(value.clone()))?.check_names()?;
             }
         }
         self.authorizers().try_for_each(|authorizer| validate_host(authorizer.address().0).and(authorizer.validate()))
+    }
+
+    /// Checks the names in the expressions of its log format.
+    pub(super) fn check_log_names(&self) -> Result<(), String> {
+        if let Some(OtlpLog { log_format, .. }) = &self.envoy_otel_als {
+            log_format.text.check_names()?;
+            for (key, template) in &log_format.labels {
+                template.check_names().map_err(|reason| format!("{key:?}: {reason}"))?;
+            }
+        }
+        self.envoy_file_access_log.iter().flat_map(|file| &file.log_format).try_for_each(FileLogFormat::check_names)
     }
 
     /// Returns the server that it sends to.
@@ -136,6 +147,17 @@ pub enum FileLogFormat {
 }
 
 impl FileLogFormat {
+    /// Checks the names in its expressions, as [`Template::check_names`] does.
+    ///
+    /// # Errors
+    /// Describes the first unknown name.
+    pub fn check_names(&self) -> Result<(), String> {
+        match self {
+            Self::Text(text) => text.check_names(),
+            Self::Labels(json) => json.check_names(),
+        }
+    }
+
     pub(super) fn into_line_format(self, omit_empty_values: bool) -> LineFormat {
         let (in_text, in_json) = if omit_empty_values { ("", None) } else { ("-", Some("null")) };
         match self {

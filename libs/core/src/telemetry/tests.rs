@@ -54,6 +54,8 @@ fn an_expression_that_cannot_work_is_refused_with_the_reason() {
         ("request.duration > 1000", "duration('1s')"),
         ("request.path.beginsWith('/')", "no function beginsWith"),
         ("request.path.matches('(')", "no regular expression"),
+        ("request.duration.getMonth()", "behind a time"),
+        ("request.time.getHours('Europe/Paris')", "without a time zone"),
         ("[1].all(a, a > 0)", "loops"),
         ("response.code >", "is not CEL"),
         (&"1".repeat(3000), "the limit is 2048"),
@@ -87,8 +89,35 @@ fn operators_are_written_as_envoy_writes_them() {
     ] {
         assert_eq!(Template::try_from(source.to_owned()).unwrap().text(&request()), expected);
     }
-    for wrong in ["50 %", "%DURATON%", "%REQ%", "%REQ(a):b%", "%START_TIME(%Q)%", "%CEL(a)%"] {
+    for wrong in ["50 %", "%DURATON%", "%REQ%", "%REQ(a):b%", "%START_TIME(%Q)%", "%CEL(1 +)%"] {
         assert!(Template::try_from(wrong.to_owned()).is_err(), "{wrong}");
+    }
+}
+
+/// The expected values are those that Envoy logs.
+#[test]
+fn times_and_durations_have_their_parts() {
+    let parts = |of: &str, names: &str| {
+        let source = String::from_iter(names.split(' ').map(|name| format!("%CEL({of}.get{name}())% ")));
+        Template::try_from(source).unwrap().text(&request())
+    };
+    assert_eq!(parts("request.duration", "Seconds Milliseconds"), "1 500 ");
+    assert_eq!(parts("duration('3723s')", "Hours Minutes"), "1 62 ");
+    assert_eq!(parts("request.time", "FullYear Month Date DayOfMonth DayOfWeek DayOfYear"), "2000 1 29 28 2 59 ");
+    assert_eq!(parts("(request.time + request.duration)", "Hours Minutes Seconds Milliseconds"), "12 34 57 507 ");
+}
+
+#[test]
+fn an_unknown_name_in_a_format_has_no_value_and_is_reported_unless_it_is_nil() {
+    for (source, expected, is_reported) in [
+        ("response.code==503?request.method:nil", "GET", false),
+        ("response.code==200?request.method:nil", "-", false),
+        ("has(request.colour)", "false", true),
+        ("request.headers[USER-AGENT]", "-", true),
+    ] {
+        let template = Template::try_from(format!("%CEL({source})%")).unwrap();
+        assert_eq!(template.text(&request()), expected, "{source}");
+        assert_eq!(template.check_names().is_err(), is_reported, "{source}");
     }
 }
 

@@ -16,5 +16,8 @@ pub(super) fn check(located: &Located) -> Vec<Finding> {
                       value meshConfig, and delete the ConfigMap once Istio is gone";
         found.push(("data.mesh".into(), reason.into()));
     }
+    if let Body::MeshConfig(config) = &located.object.body {
+        found.extend(config.warnings().into_iter().map(|(field, reason)| (format!("spec.meshConfig.{field}"), reason)));
+    }
     found.into_iter().map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)).collect()
 }

@@ -149,3 +149,13 @@ fn what_is_wrong_is_refused_with_its_field() {
         assert!(error.contains(part), "{error}");
     }
 }
+
+#[test]
+fn an_unknown_name_is_a_warning_in_a_log_and_an_error_elsewhere() {
+    let config = PROVIDERS.replace("%PATH%", "%CEL(request.colour)%");
+    let expected = (Kind::Unsupported, "spec.meshConfig.extensionProviders[1]");
+    assert_eq!(finding_fields(&cluster(&config, &[]).compile()), [expected]);
+    assert_eq!(effective(&config, &[(ROOT, "accessLogging: [{providers: [{name: audit}]}]")])[0].logs.len(), 1);
+    let tag = object("a", "tracing: [{customTags: {a: {formatter: {value: '%CEL(request.colour)%'}}}}]");
+    assert!(parse_documents("a.yaml", &tag)[0].is_err());
+}

@@ -8,7 +8,10 @@ use cel::{
 use regex::{Regex, RegexBuilder};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::names::{self, Type};
+use super::{
+    names::{self, Type},
+    time_parts::{self, Accessor},
+};
 use crate::{duration, telemetry::attribute::Attribute};
 
 /// Levels of an expression. Parsing and evaluation use the stack for each.
@@ -34,11 +37,18 @@ pub(super) enum Variable {
     IsSet(Attribute),
     /// The expression uses only earlier variables.
     Matches(IdedExpr, Regex),
+    /// A part of a time or duration. The expression uses only earlier variables.
+    TimePart(IdedExpr, Accessor),
 }
 
-/// The variables of an expression, with their names.
+/// The variables of an expression.
 #[derive(Debug, Default)]
-pub(super) struct Variables(pub(super) Vec<(String, Variable)>);
+pub(super) struct Variables {
+    /// Each with its name, in the order of their evaluation.
+    pub(super) bound: Vec<(String, Variable)>,
+    /// The names in the expression that are no attributes. They never have a value.
+    pub(super) unknown_names: Vec<String>,
+}
 
 impl Variables {
     /// Rewrites an expression. Returns its type if that is plain to see.
@@ -48,7 +58,7 @@ impl Variables {
         }
         if let Some((replacement, known)) = self.replacement(expr, depth)? {
             *expr = replacement;
-            return Ok(Some(known));
+            return Ok(known);
         }
         let is_comparison = matches!(expr, Expr::Call(call) if COMPARISONS.contains(&call.func_name.as_str()));
         let types = operands(expr)?.into_iter().map(|operand| self.bind(&mut operand.expr, depth + 1));
@@ -64,21 +74,45 @@ impl Variables {
         }
     }
 
-    fn replacement(&mut self, expr: &Expr, depth: u16) -> Result<Option<(Expr, Type)>, String> {
+    fn replacement(&mut self, expr: &Expr, depth: u16) -> Result<Option<(Expr, Option<Type>)>, String> {
         let (variable, known) = if let Some(name) = tested_name(expr) {
-            (Variable::IsSet(attribute(&name)?.0), Type::Bool)
+            (Variable::IsSet(self.attribute(name).0), Some(Type::Bool))
         } else if let Some(name) = dotted_name(expr) {
-            attribute(&name).map(|(attribute, known)| (Variable::Value(attribute), known))?
+            let (attribute, known) = self.attribute(name);
+            (Variable::Value(attribute), known)
         } else {
             match expr {
-                Expr::Call(call) if call.func_name == "matches" => (self.matches(call, depth)?, Type::Bool),
-                Expr::Call(call) => return time_literal(call),
+                Expr::Call(call) if call.func_name == "matches" => (self.matches(call, depth)?, Some(Type::Bool)),
+                Expr::Call(call) if time_parts::is_accessor(&call.func_name) => {
+                    (self.time_part(call, depth)?, Some(Type::Number))
+                }
+                Expr::Call(call) => return Ok(time_literal(call)?.map(|(literal, known)| (literal, Some(known)))),
                 _ => return Ok(None),
             }
         };
-        let name = format!("v{}", self.0.len());
-        self.0.push((name.clone(), variable));
+        let name = format!("v{}", self.bound.len());
+        self.bound.push((name.clone(), variable));
         Ok(Some((Expr::Ident(name), known)))
+    }
+
+    fn attribute(&mut self, name: String) -> (Attribute, Option<Type>) {
+        let Some((attribute, known)) = names::attribute(&name) else {
+            self.unknown_names.push(name);
+            return (Attribute::Unset, None);
+        };
+        (attribute, Some(known))
+    }
+
+    fn time_part(&mut self, call: &CallExpr, depth: u16) -> Result<Variable, String> {
+        let name = &call.func_name;
+        let usage = || format!("write {name} behind a time, as in request.time.{name}(), and without a time zone");
+        let written = call.target.as_deref().filter(|_| call.args.is_empty()).ok_or_else(usage)?;
+        let mut operand = written.clone();
+        // This comes first, because it limits the depth.
+        self.bind(&mut operand.expr, depth + 1)?;
+        let accessor =
+            time_type(&written.expr).and_then(|known| time_parts::accessor(known, name)).ok_or_else(usage)?;
+        Ok(Variable::TimePart(operand, accessor))
     }
 
     fn matches(&mut self, call: &CallExpr, depth: u16) -> Result<Variable, String> {
@@ -118,10 +152,24 @@ fn operands(expr: &mut Expr) -> Result<Vec<&mut IdedExpr>, String> {
     })
 }
 
-fn attribute(name: &str) -> Result<(Attribute, Type), String> {
-    names::attribute(name).ok_or_else(|| {
-        format!("there is no attribute {name}; see docs/reference/attributes.md, or put a fixed text in single quotes")
-    })
+/// Tells a time from a duration, also in sums and differences. `None`: the expression is neither.
+fn time_type(expr: &Expr) -> Option<Type> {
+    if let Some(name) = dotted_name(expr) {
+        return names::attribute(&name)
+            .map(|(_, known)| known)
+            .filter(|known| matches!(known, Type::Time | Type::Duration));
+    }
+    let Expr::Call(call) = expr else { return None };
+    match (call.func_name.as_str(), call.args.as_slice()) {
+        ("duration", _) => Some(Type::Duration),
+        ("timestamp", _) => Some(Type::Time),
+        (operators::CONDITIONAL, [_, first, second]) => time_type(&first.expr).or_else(|| time_type(&second.expr)),
+        (operators::ADD | operators::SUBSTRACT, [left, right]) => {
+            let are_alike = time_type(&left.expr)? == time_type(&right.expr)?;
+            Some(if are_alike { Type::Duration } else { Type::Time })
+        }
+        _ => None,
+    }
 }
 
 fn quoted(expr: &IdedExpr) -> Option<&str> {

@@ -32,6 +32,21 @@ impl JsonTemplate {
         self.members.is_empty()
     }
 
+    /// Checks the names in its expressions, as [`Template::check_names`] does.
+    ///
+    /// # Errors
+    /// Describes the first unknown name, with its key.
+    pub fn check_names(&self) -> Result<(), String> {
+        self.members.iter().try_for_each(|(key, member)| {
+            let checked = match member {
+                Member::Template(template) => template.check_names(),
+                Member::Object(object) => object.check_names(),
+                Member::Fixed(_) => Ok(()),
+            };
+            checked.map_err(|reason| format!("{key}: {reason}"))
+        })
+    }
+
     pub(super) fn reads(&self, test: fn(&Attribute) -> bool) -> bool {
         self.members.iter().any(|(_, member)| match member {
             Member::Template(template) => template.reads(test),

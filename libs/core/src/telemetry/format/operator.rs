@@ -46,7 +46,7 @@ impl Operator {
             },
             ("TRAILER" | "RESPONSE_TRAILER", _) => headers(Self::Either, |name| A::ResponseTrailer(name.into())),
             ("START_TIME", _) => Self::StartTime(time_format(argument)?),
-            ("CEL", _) => Self::Cel(argument.parse()?),
+            ("CEL", _) => Self::Cel(Expression::with_unknown_names(argument)?),
             _ => Self::Attribute(with_argument(name, argument).ok_or_else(unknown)?),
         })
     }

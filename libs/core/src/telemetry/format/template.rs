@@ -6,7 +6,10 @@ use chrono::DateTime;
 use serde::{Deserialize, Serialize};
 
 use super::{operator::Operator, write};
-use crate::telemetry::attribute::{Attribute, Attributes, Value};
+use crate::telemetry::{
+    attribute::{Attribute, Attributes, Value},
+    expression::no_attribute,
+};
 
 /// Bytes of a template.
 const MAX_LENGTH: usize = 8192;
@@ -59,6 +62,21 @@ impl Template {
     #[must_use]
     pub fn reads(&self, test: fn(&Attribute) -> bool) -> bool {
         self.fields.iter().any(|field| field.operator.reads(test))
+    }
+
+    /// Checks the names in its expressions. An unknown name never has a value, which only a log tolerates.
+    ///
+    /// # Errors
+    /// Describes the first unknown name. `nil` does not count, because formats for Envoy write it to leave a value out.
+    pub fn check_names(&self) -> Result<(), String> {
+        for field in &self.fields {
+            if let Operator::Cel(expression) = &field.operator
+                && let Some(name) = expression.unknown_names().iter().find(|name| *name != "nil")
+            {
+                return Err(no_attribute(name));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn write(&self, out: &mut String, request: &impl Attributes, missing: &str) {

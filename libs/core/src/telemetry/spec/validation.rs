@@ -1,8 +1,8 @@
 //! Checks the combinations of fields in a Telemetry object, and its limits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{MetricsOverride, TagOperation, TelemetrySpec};
+use super::{CustomTag, MetricsOverride, TagOperation, TelemetrySpec};
 use crate::json_size::json_size;
 use crate::telemetry::metrics::Metric;
 
@@ -31,8 +31,8 @@ impl TelemetrySpec {
             errors.push(("spec.metrics".into(), format!("it changes more than {MAX_TAGS} labels")));
         }
         for (index, rule) in self.tracing.iter().enumerate() {
-            if rule.custom_tags.as_ref().is_some_and(|tags| tags.len() > MAX_TAGS) {
-                errors.push((format!("spec.tracing[{index}].customTags"), format!("the limit is {MAX_TAGS} tags")));
+            if let Some(Err(reason)) = rule.custom_tags.as_ref().map(CustomTag::validate_all) {
+                errors.push((format!("spec.tracing[{index}].customTags"), reason));
             }
         }
         for (index, rule) in self.access_logging.iter().enumerate() {
@@ -42,6 +42,19 @@ impl TelemetrySpec {
             }
         }
         errors
+    }
+}
+
+impl CustomTag {
+    /// Checks the number of the tags of a span, and the names in their expressions.
+    pub(in crate::telemetry) fn validate_all(tags: &BTreeMap<String, Self>) -> Result<(), String> {
+        if tags.len() > MAX_TAGS {
+            return Err(format!("the limit is {MAX_TAGS} tags"));
+        }
+        tags.iter().try_for_each(|(name, tag)| match tag {
+            Self::Formatter { value } => value.check_names().map_err(|reason| format!("{name:?}: {reason}")),
+            _ => Ok(()),
+        })
     }
 }
 
