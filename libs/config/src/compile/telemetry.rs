@@ -45,8 +45,7 @@ pub(super) fn compile(
 ) -> (Vec<Resource>, Vec<Finding>) {
     let mut findings = vec![];
     let config = mesh_config(objects, &mut findings).unwrap_or(&inputs.local_cluster.mesh_config);
-    // Sidecars get this field with their scope.
-    let config = &MeshConfig { outbound_traffic_policy: None, ..config.clone() };
+    let config = &config.for_proxies();
     let namespaces = active_objects(objects, &mut findings);
     let selectors = namespaces.iter().map(|(namespace, entries)| (*namespace, selectors(entries)));
     findings.extend(overlaps.update(selectors, workloads, changes));
@@ -61,7 +60,8 @@ pub(super) fn compile(
     let root = default.map(|(_, spec)| &**spec);
     let mut resources = vec![];
     if root.is_some() || !config.is_default() {
-        resources.push(Telemetry { config: Some(config.clone()), general: root.cloned(), ..Telemetry::default() });
+        let general = config.default_config.tracing.with_custom_tags(root.cloned());
+        resources.push(Telemetry { config: Some(config.clone()), general, ..Telemetry::default() });
     }
     for (&namespace, entries) in &namespaces {
         let has_default = default.is_some_and(|(located, _)| located.namespace() == namespace);

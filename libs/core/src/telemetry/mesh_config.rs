@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+pub use super::tracing_defaults::TracingDefaults;
 use super::{
     format::JsonTemplate,
     provider::{Empty, FileLog, FileLogFormat, Provider, Signal},
-    spec::Percentage,
 };
 use crate::ext_authz::Authorizer;
 use crate::ingress_settings::{PathNormalization, Topology};
@@ -62,7 +62,7 @@ pub struct MeshConfig {
     /// field. Proxies get it with the settings of ingresses.
     #[serde(skip_serializing)]
     pub istio_gateway_names: bool,
-    /// As in Istio, it does not concern providers.
+    /// False turns `defaultConfig.tracing.zipkin` off. As in Istio, it does not concern providers.
     pub enable_tracing: Option<bool>,
     /// Defaults of sidecars.
     pub default_config: ProxyDefaults,
@@ -108,14 +108,6 @@ pub struct ProxyDefaults {
     pub termination_drain_duration: Option<Duration>,
 }
 
-/// Defaults for traces.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub struct TracingDefaults {
-    /// The part of the requests that is sampled.
-    pub sampling: Option<Percentage>,
-}
-
 impl MeshConfig {
     /// Returns true if nothing is set.
     #[must_use]
@@ -144,6 +136,23 @@ impl MeshConfig {
         })
     }
 
+    /// Returns the configuration for the telemetry of proxies, in which providers express the defaults for traces.
+    #[must_use]
+    pub fn for_proxies(&self) -> Self {
+        // Sidecars get this field with their scope.
+        let mut config = Self { outbound_traffic_policy: None, ..self.clone() };
+        let tracing = &self.default_config.tracing;
+        if self.enable_tracing != Some(false)
+            && self.default_providers.tracing.is_empty()
+            && let Ok(Some(provider)) = tracing.provider()
+        {
+            config.default_providers.tracing.push(provider.name.clone());
+            config.extension_providers.push(provider);
+        }
+        config.extension_providers.iter_mut().for_each(|provider| tracing.limit_tag_length(provider));
+        config
+    }
+
     /// Returns the external authorizers by their names.
     #[must_use]
     pub fn authorizers(&self) -> BTreeMap<String, Authorizer> {
@@ -169,6 +178,10 @@ impl MeshConfig {
     pub fn validate(&self) -> Result<(), (String, String)> {
         self.log_format().map_err(|reason| ("accessLogFormat".to_owned(), reason))?;
         self.validate_trust_domains()?;
+        self.default_config
+            .tracing
+            .validate()
+            .map_err(|(field, reason)| (format!("defaultConfig.tracing.{field}"), reason))?;
         if let Some(Err((field, reason))) = self.jwks_proxy.as_ref().map(ProxySettings::validate) {
             return Err((format!("jwksProxy.{field}"), reason.into()));
         }

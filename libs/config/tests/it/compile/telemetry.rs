@@ -63,6 +63,30 @@ fn tracing_inherits_each_field_that_a_narrower_level_does_not_set() {
 }
 
 #[test]
+fn the_defaults_for_traces_hold_where_no_provider_and_no_object_overrides_them() {
+    let defaults = "defaultConfig: {tracing: {zipkin: {address: 'zipkin.tools:9411'}, max_path_tag_length: 99, \
+                    custom_tags: {a: {literal: {value: a}}}}}";
+    let named = "tracing: [{providers: [{name: otlp}], customTags: {b: {header: {name: b}}}}]";
+    for (more, root, expected) in [
+        ("enableTracing: true", "", Some("Zipkin zipkin.tools:9411 a")),
+        ("accessLogFile: ''", "tracing: [{randomSamplingPercentage: 5}]", Some("Zipkin zipkin.tools:9411 a")),
+        ("enableTracing: false", "", None),
+        ("defaultProviders: {tracing: [otlp]}", "", Some("OtlpGrpc b:1 a")),
+        ("enableTracing: true", named, Some("OtlpGrpc b:1 b")),
+    ] {
+        let config = format!("{PROVIDERS}, {defaults}, {more}");
+        let [client, _] = effective(&config, &[(ROOT, root)]);
+        let seen = client.tracer.map(|tracer| {
+            assert_eq!(tracer.max_tag_length, 99);
+            let to = tracer.collector;
+            format!("{:?} {}:{} {}", to.protocol, to.host, to.port, String::from_iter(tracer.custom_tags.into_keys()))
+        });
+        assert_eq!(seen.as_deref(), expected, "{more} {root}");
+        assert_eq!(cluster(&config, &[(ROOT, root)]).compile().findings, []);
+    }
+}
+
+#[test]
 fn metric_overrides_add_up_in_their_order() {
     let root = "metrics: [{overrides: [{disabled: true, tagOverrides: {a: {value: request.host}}}]}]";
     let own = "metrics: [{reportingInterval: 1s, overrides: [{match: {metric: REQUEST_COUNT, mode: CLIENT}, \
@@ -143,6 +167,7 @@ fn what_is_wrong_is_refused_with_its_field() {
         (mesh_config("accessLogEncoding: JSON, accessLogFormat: '%PATH%'"), "accessLogFormat: the encoding JSON"),
         (mesh_config("defaultProviders: {tracing: [a]}"), "tracing: there is no provider"),
         (provider("opentelemetry: {service: 'http://a', port: 1}"), "[0]: its service is no host"),
+        (mesh_config("defaultConfig: {tracing: {zipkin: {address: 'http://a:1'}}}"), "is not a host with a port"),
         (provider("datadog: {}"), "datadog"),
     ] {
         let error = parse_documents("a.yaml", &document).remove(0).unwrap_err()[0].to_string();
