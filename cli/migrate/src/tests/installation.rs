@@ -63,6 +63,8 @@ fn the_values_keep_what_the_mesh_reads_and_each_other_field_is_named() {
 fn a_restriction_that_would_be_lost_blocks() {
     let mut cluster = Cluster::new();
     cluster.set_mesh_config(json!({ "defaultServiceExportTo": ["."] }));
+    assert_eq!(cluster.values()["meshConfig"]["defaultServiceExportTo"], json!(["."]));
+    cluster.set_mesh_config(json!({ "defaultServiceExportTo": ["no namespace"] }));
     assert_eq!(cluster.findings(), ["error MeshConfig ConfigMap istio-system/istio: all"]);
 }
 

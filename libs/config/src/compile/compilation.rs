@@ -21,6 +21,7 @@ use super::{
     draft::{Draft, workload_entries::WorkloadEntries},
     gateway_api::backend_tls,
     inputs::{
+        export_defaults::DefaultedFiles,
         local_objects::{Changes, LocalObjects},
         mesh_config::mesh_config,
         namespace_limits::NamespaceLimits,
@@ -54,6 +55,7 @@ pub struct Compilation {
     /// How many services this compilation had to compile. The others are those of the previous compilation.
     pub compiled_services: usize,
     limits: NamespaceLimits,
+    defaulted: DefaultedFiles,
     objects: LocalObjects,
     workloads: Workloads,
     entries: WorkloadEntries,
@@ -105,7 +107,8 @@ impl Compilation {
         let (failover, contents) = (self.compiled.failover.clone(), self.compiled.contents.clone());
         let (shared_version, delegates) = (self.objects.shared_version(), Arc::clone(self.objects.delegates()));
         let oversized_delegations = Arc::clone(self.objects.oversized_delegations());
-        let Changes { changed: mut outdated, mut moved } = self.objects.update(&self.limits.admit(inputs.files));
+        let files = self.defaulted.update(&self.limits.admit(inputs.files), &inputs.local_cluster.mesh_config);
+        let Changes { changed: mut outdated, mut moved } = self.objects.update(&files);
         let have_objects_changed = !outdated.is_empty() || !moved.is_empty();
         let Self { objects, services, .. } = &mut self;
         let mut follows =

@@ -12,8 +12,8 @@ use super::{
     cluster_proxy::ClusterProxy,
     failover::Policies,
     inputs::{
-        consumers::Regions, global, local_objects::LocalObjects, located::Located, mesh_config::mesh_config,
-        remote::Importer, root_namespaces::RootNamespaces, workloads::Workloads,
+        consumers::Regions, export_defaults::ExportDefaults, global, local_objects::LocalObjects, located::Located,
+        mesh_config::mesh_config, remote::Importer, root_namespaces::RootNamespaces, workloads::Workloads,
     },
     routing::{shadow_suffix::ShadowSuffix, traffic_distribution},
     statements,
@@ -26,6 +26,8 @@ pub(crate) struct Context {
     pub(crate) regions: Regions,
     pub(crate) roots: RootNamespaces,
     pub(crate) gateway_names: GatewayNames,
+    /// The `exportTo` of services without that annotation. Empty: all namespaces.
+    pub(crate) default_export_to: Vec<String>,
     /// The namespaces whose services are all global.
     pub(crate) global_namespaces: BTreeSet<String>,
     /// The Namespaces that set the traffic distribution of their services.
@@ -61,6 +63,7 @@ impl Context {
             regions: Regions::new(inputs, statements::local_specs(inputs, objects)),
             roots: RootNamespaces::new(config),
             gateway_names: GatewayNames::new(config.istio_gateway_names),
+            default_export_to: ExportDefaults::new(config).services,
             global_namespaces: global::namespaces(objects.shared()),
             distributing_namespaces: traffic_distribution::namespaces(objects.shared()),
             shadow_suffix: ShadowSuffix::new(inputs, objects),
@@ -92,6 +95,7 @@ impl Context {
             && self.cluster_proxy == other.cluster_proxy
             && self.roots == other.roots
             && self.gateway_names == other.gateway_names
+            && self.default_export_to == other.default_export_to
             && self.zones == other.zones
             && self.drained_zones == other.drained_zones
             && is_same(&self.wildcards, &other.wildcards)

@@ -51,7 +51,7 @@ pub(crate) struct Draft {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) exported: Option<Consumers>,
     /// The namespaces of this cluster that know it.
-    pub(crate) visibility: Visibility,
+    pub(crate) visibility: Option<Visibility>,
     pub(crate) labels: BTreeMap<String, String>,
     /// Requests a second that one endpoint can handle.
     pub(crate) capacity: Option<f64>,

@@ -4,6 +4,7 @@ pub(super) mod address_indexes;
 pub(super) mod attached;
 pub(super) mod consumers;
 pub(super) mod delegations;
+pub(super) mod export_defaults;
 pub(super) mod gateway_names;
 pub(super) mod global;
 pub(super) mod hosts;

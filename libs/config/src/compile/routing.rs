@@ -129,7 +129,7 @@ fn ineffective_export(located: &Located, home: &str, roots: &RootNamespaces) -> 
         return None;
     }
     let export_to = hosts::export_to(&located.object);
-    let names_others = export_to.iter().any(|name| name != "." && name != namespace);
+    let names_others = export_to.iter().any(|name| ![".", "~", namespace].contains(&name.as_str()));
     let is_for_others = match located.object.body {
         // By default, Istio applies a VirtualService of any namespace to all callers, but not a DestinationRule. One in a
         // namespace that `rootNamespace` has replaced gets a finding that says so.

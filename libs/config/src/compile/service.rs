@@ -82,12 +82,17 @@ impl<'a> Sources<'a> {
         let for_import = || {
             let has_wildcards = self.objects.wildcards_for(name, &[]).next().is_some();
             let has_settings = imported.affinity_seconds.is_some() || imported.traffic_distribution.is_some();
-            (has_settings || has_wildcards && is_imported()).then(Draft::default)
+            let has_defaults = has_wildcards || !self.context.default_export_to.is_empty();
+            (has_settings || has_defaults && is_imported()).then(Draft::default)
         };
         let objects = self.objects.of_service(name);
-        let draft = Draft::new(objects, in_global_namespace, &self.context.regions, self.context.gateway_names)
+        let mut draft = Draft::new(objects, in_global_namespace, &self.context.regions, self.context.gateway_names)
             .or_else(for_import)?;
         let has_service = draft.defined || is_imported();
+        if draft.visibility.is_none() && (has_service || draft.external) {
+            draft.visibility =
+                Some(Visibility::by_default(name, &self.context.default_export_to, self.context.gateway_names));
+        }
         let host = Host::new(name, objects, (has_service, &draft.ports), |namespace| self.candidates(namespace));
         let is_known = has_service || !host.definitions.is_empty();
         let routed = if is_known { RoutedHost::default() } else { RoutedHost::new(name, objects) };

@@ -18,6 +18,8 @@ use crate::outbound_policy::OutboundPolicy;
 const MAX_PROVIDERS: usize = 32;
 /// Aliases of the trust domain. A principal is compared with each.
 const MAX_ALIASES: usize = 32;
+/// Entries of a default for `exportTo`. Every object without its own list gets a copy.
+const MAX_EXPORTS: usize = 32;
 
 /// The `spec` of an IstioOperator, which is how files hold the mesh configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +44,15 @@ pub struct MeshConfig {
     /// The HTTP proxy for the keys of JWT rules. Istio lacks the field. Proxies get it with their policies.
     #[serde(skip_serializing)]
     pub jwks_proxy: Option<ProxySettings>,
+    /// The `exportTo` of Services and ServiceEntries that have none. Empty: all namespaces.
+    #[serde(skip_serializing)]
+    pub default_service_export_to: Vec<String>,
+    /// The same for VirtualServices.
+    #[serde(skip_serializing)]
+    pub default_virtual_service_export_to: Vec<String>,
+    /// The same for DestinationRules.
+    #[serde(skip_serializing)]
+    pub default_destination_rule_export_to: Vec<String>,
     /// Providers beside `prometheus` and `envoy`.
     pub extension_providers: Vec<Provider>,
     /// The providers of workloads for which no object names one.
@@ -178,6 +189,7 @@ impl MeshConfig {
     pub fn validate(&self) -> Result<(), (String, String)> {
         self.log_format().map_err(|reason| ("accessLogFormat".to_owned(), reason))?;
         self.validate_trust_domains()?;
+        self.validate_exports()?;
         self.default_config
             .tracing
             .validate()
@@ -221,6 +233,24 @@ impl MeshConfig {
             }
             for name in names {
                 name.parse::<crate::name::TrustDomain>().map_err(|error| (field.to_owned(), error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_exports(&self) -> Result<(), (String, String)> {
+        let is_valid =
+            |entry: &str| [".", "*", "~"].contains(&entry) || crate::name::ServiceName::new(entry, "a").is_ok();
+        for (field, entries) in [
+            ("defaultServiceExportTo", &self.default_service_export_to),
+            ("defaultVirtualServiceExportTo", &self.default_virtual_service_export_to),
+            ("defaultDestinationRuleExportTo", &self.default_destination_rule_export_to),
+        ] {
+            if entries.len() > MAX_EXPORTS {
+                return Err((field.into(), format!("the limit is {MAX_EXPORTS} entries; set exportTo in the objects")));
+            }
+            if let Some(index) = entries.iter().position(|entry| !is_valid(entry.as_str())) {
+                return Err((format!("{field}[{index}]"), r#"must be a namespace, ".", "*" or "~""#.into()));
             }
         }
         Ok(())

@@ -26,16 +26,26 @@ impl Visibility {
         Self(Some([namespace.to_owned()].into()))
     }
 
-    /// Reads the annotation of the Service among the objects for a service.
-    pub(crate) fn of_service(objects: &[Located], gateways: GatewayNames, findings: &mut Vec<Finding>) -> Self {
-        let Some(service) = objects.iter().find(|located| matches!(located.object.body, Body::Service(_))) else {
+    /// Returns the visibility of a service without the annotation, by the default of the mesh configuration.
+    pub(crate) fn by_default(service: &ServiceName, export_to: &[String], gateways: GatewayNames) -> Self {
+        if export_to.is_empty() {
             return Self::default();
-        };
+        }
+        let entries = export_to.iter().map(String::as_str).filter(|entry| *entry != "~");
+        Self::of_names(entries.map(|entry| if entry == "." { service.namespace() } else { entry }), gateways)
+    }
+
+    /// Reads the annotation of the Service among the objects for a service. `None`: there is no annotation.
+    pub(crate) fn of_service(objects: &[Located], gateways: GatewayNames, findings: &mut Vec<Finding>) -> Option<Self> {
+        let service = objects.iter().find(|located| matches!(located.object.body, Body::Service(_)))?;
         let written = service.object.metadata.annotations.get(EXPORT_TO_ANNOTATION).map_or("", String::as_str);
         let entries: BTreeSet<_> = written.split(',').map(str::trim).filter(|entry| !entry.is_empty()).collect();
+        if entries.is_empty() {
+            return None;
+        }
         // As in Istio, `*` overrides all other entries, and `~` overrides the names.
-        if entries.is_empty() || entries.contains("*") {
-            return Self::default();
+        if entries.contains("*") {
+            return Some(Self::default());
         }
         let mut report = |kind, reason: String| {
             findings.push(service.finding(kind, format!("metadata.annotations[{EXPORT_TO_ANNOTATION}]"), reason));
@@ -46,7 +56,7 @@ impl Visibility {
             report(Kind::Unsupported, reason.into());
         }
         if entries.contains("~") {
-            return Self(Some(BTreeSet::new()));
+            return Some(Self(Some(BTreeSet::new())));
         }
         let names = entries.into_iter().map(|entry| if entry == "." { service.namespace() } else { entry });
         let (valid, invalid): (Vec<_>, Vec<_>) = names.partition(|name| ServiceName::new(name, "a").is_ok());
@@ -60,7 +70,11 @@ impl Visibility {
                 format!("only its first {MAX_NAMESPACES} namespaces by name know the Service; write \"*\" for all");
             report(Kind::Invalid, reason);
         }
-        let mut namespaces: BTreeSet<_> = valid.into_iter().take(MAX_NAMESPACES).map(String::from).collect();
+        Some(Self::of_names(valid.into_iter().take(MAX_NAMESPACES), gateways))
+    }
+
+    fn of_names<'a>(names: impl Iterator<Item = &'a str>, gateways: GatewayNames) -> Self {
+        let mut namespaces: BTreeSet<_> = names.map(String::from).collect();
         // Whoever names a namespace for gateways means the mesh's own gateways too. After a change to Istio's names,
         // their earlier pods still drain in `isthmus-system`.
         if SHARED_NAMESPACES.iter().any(|shared| namespaces.contains(*shared)) {

@@ -82,7 +82,7 @@ impl CompiledService {
 
     pub(crate) fn visibility(&self) -> &Visibility {
         const ALL: &Visibility = &Visibility(None);
-        self.draft.as_ref().map_or(ALL, |draft| &draft.visibility)
+        self.draft.as_ref().and_then(|draft| draft.visibility.as_ref()).unwrap_or(ALL)
     }
 
     pub(crate) fn address_index(&self) -> Option<u16> {

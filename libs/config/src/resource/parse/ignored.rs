@@ -27,8 +27,7 @@ const INSTALLATION: &str = "profile components values unvalidatedValues hub tag 
 const MESH_CONFIG: &str = "proxyListenPort proxyInboundListenPort proxyHttpPort connectTimeout hboneIdleTimeout \
     protocolDetectionTimeout tcpKeepalive ingressClass ingressService ingressControllerMode ingressSelector \
     enableEnvoyAccessLogService disableEnvoyListenerLog inboundTrafficPolicy configSources enableAutoMtls \
-    caCertificates defaultServiceExportTo defaultVirtualServiceExportTo \
-    defaultDestinationRuleExportTo localityLbSetting zoneAwareLbSetting dnsRefreshRate h2UpgradePolicy \
+    caCertificates localityLbSetting zoneAwareLbSetting dnsRefreshRate h2UpgradePolicy \
     inboundClusterStatName outboundClusterStatName certificates serviceSettings serviceScopeConfigs \
     enablePrometheusMerge verifyCertificateAtClient ca discoverySelectors defaultHttpRetryPolicy \
     defaultInboundHttpRetryPolicy meshMTLS tlsDefaults defaultTrafficPolicy serviceEntryVisibility";

@@ -100,3 +100,57 @@ fn an_alias_of_a_hidden_service_is_reported() {
     assert_eq!(with_details(&[service("*"), alias.clone()]).findings, []);
     assert_eq!(finding_fields(&with_details(&[service("."), alias])), [(Kind::Unsupported, "spec.externalName")]);
 }
+
+fn mesh_config(field: &str, entries: &str) -> String {
+    yaml("IstioOperator a/a", "", &format!("spec: {{meshConfig: {{{field}: [{entries}]}}}}"))
+}
+
+#[test]
+fn a_service_without_the_annotation_follows_the_default_of_the_mesh() {
+    let mut cluster = Cluster::new("east", &[], &[]);
+    let mut compilation = Compilation::default();
+    for (default, annotation, expected) in [
+        ("'.'", "", "bank"),
+        ("'.', istio-system", "", "bank isthmus-system"),
+        ("'*'", "", "bank shop isthmus-system"),
+        ("'~'", "", ""),
+        ("'~'", "shop", "shop"),
+        ("'~'", "*", "bank shop isthmus-system"),
+    ] {
+        cluster.set_file("a", &service(annotation));
+        cluster.set_file("b", &mesh_config("defaultServiceExportTo", default));
+        compilation = cluster.compile_next(compilation);
+        assert_eq!(knowing(&compilation.compiled), expected, "{default} {annotation}");
+        assert_eq!(finding_fields(&compilation.compiled), []);
+    }
+}
+
+#[test]
+fn a_default_acts_as_if_each_object_without_export_to_had_it() {
+    let entry = "hosts: [api.example.test], resolution: DNS, ports: [{name: http, number: 80, protocol: HTTP}]";
+    let route = "hosts: [ledger], http: [{timeout: 1s, route: [{destination: {host: ledger}}]}]";
+    let rule = "host: ledger, trafficPolicy: {loadBalancer: {simple: RANDOM}}";
+    for (kind, field, spec) in [
+        ("ServiceEntry", "defaultServiceExportTo", entry),
+        ("VirtualService", "defaultVirtualServiceExportTo", route),
+        ("DestinationRule", "defaultDestinationRuleExportTo", rule),
+    ] {
+        let mut cluster = Cluster::new("east", &[&service("*")], &[]);
+        let mut compilation = Compilation::default();
+        let mut resources = |default: &str, own: &str| {
+            cluster
+                .set_file("a", &yaml(&format!("{kind} bank/a"), "", &format!("spec: {{{spec}, exportTo: [{own}]}}")));
+            cluster.set_file("b", &mesh_config(field, default));
+            compilation = cluster.compile_next(std::mem::take(&mut compilation));
+            let all = compilation.compiled.resources.values();
+            serde_json::json!(Vec::from_iter(all.filter(|resource| resource.key() != "telemetry/*")))
+        };
+        let private = resources("", "'.'");
+        let public = resources("", "");
+        assert_ne!(private, public, "{kind}");
+        assert_eq!(resources("'.'", ""), private, "{kind}");
+        assert_eq!(resources("'.'", "'*'"), public, "{kind}");
+        assert_eq!(resources("'~'", "") == public, kind == "DestinationRule", "{kind}");
+        assert_eq!(resources("'*'", ""), public, "{kind}");
+    }
+}
