@@ -149,7 +149,7 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Req
     record.head = Some(Head::new(&request.head));
     let responding = pin!(async {
         let delivery = Delivery { caller: &caller, application: &application, version, admitted };
-        let mut measurement = Measurement { began, received };
+        let mut measurement = Measurement { began, received, exchange: request.exchange.clone() };
         let Responded { response, translation, on_end } =
             respond(&worker, delivery, filtering, request, denial, &mut record, &mut measurement).await;
         match translation {
@@ -342,5 +342,6 @@ fn not_offered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &R
     let response = error_response(&mut record, ResponseFlag::UpstreamConnectionFailure, &detail);
     let mut response = Response { is_last: true, ..response };
     response.headers.append(NOT_OFFERED, b"true");
-    record_at_end(worker, Measurement { began, received: None }, record, response, None, OnEnd::default())
+    let measurement = Measurement { began, received: None, exchange: request.exchange.clone() };
+    record_at_end(worker, measurement, record, response, None, OnEnd::default())
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use isthmus_core::{ending::Ending, request::response_flag::ResponseFlag};
-use isthmus_http::{Body, Refusal, Response, StatusCode, body::Length};
+use isthmus_http::{Body, Exchange, Refusal, Response, StatusCode, body::Length};
 use isthmus_wire::tunnel::Metadata;
 
 use crate::{
@@ -73,6 +73,8 @@ pub(crate) struct Measurement {
     pub(crate) began: Instant,
     /// Counts a request body with gRPC messages or without a content length.
     pub(crate) received: Option<Rc<Progress>>,
+    /// Tells whether the client has given up.
+    pub(crate) exchange: Exchange,
 }
 
 /// A request that waits for its response. If the client cancels it, it is recorded as in Envoy, with status 0 and `DC`.
@@ -165,13 +167,18 @@ fn count_messages(worker: &Worker, record: &Record, request: Option<&Progress>, 
 /// Returns the response, and records the request when its last byte has passed.
 pub(crate) fn record_at_end(
     worker: &Rc<Worker>,
-    Measurement { began, received }: Measurement,
+    Measurement { began, received, exchange }: Measurement,
     mut record: Record,
     mut response: Response,
     guard: Guard,
     mut on_end: OnEnd,
 ) -> Response {
     record_head(worker, &mut record, &response, began);
+    // The client may have left while a filter held the request or the response. A denial stays on record as such.
+    if exchange.has_given_up() && record.details.denial().is_none() {
+        record.code = 0;
+        record.flag = Some(ResponseFlag::DownstreamConnectionTermination);
+    }
     if record.protocol == "grpc" {
         record.grpc_status = GrpcStatus::parse(response.headers.text_of("grpc-status"));
         response = count_messages(worker, &record, received.as_deref(), response);
@@ -211,7 +218,8 @@ pub(crate) fn record_at_end(
             record.flag = Some(ResponseFlag::UpstreamRequestTimeout);
         } else if is_cut_off {
             record.flag = Some(flag_of_cut(stats.is_broken, record.protocol));
-        } else if !stats.is_complete {
+        } else if !stats.is_complete || exchange.has_given_up() {
+            // The first write to a closed connection succeeds, so a body can be complete although nobody has read its end.
             record_cancellation(&mut record);
         }
         worker.telemetry.borrow_mut().record_request(&record);

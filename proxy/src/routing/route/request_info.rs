@@ -42,7 +42,7 @@ impl RequestInfo {
         let headers = &request.head.headers;
         let protocol = head::protocol(headers);
         let received = head::content_length(headers);
-        let measurement = Measurement { began: Instant::now(), received: None };
+        let measurement = Measurement { began: Instant::now(), received: None, exchange: request.exchange.clone() };
 
         Self {
             head: Head::new(&request.head),
@@ -79,7 +79,8 @@ impl RequestInfo {
         let downstream = self.downstream.clone();
         let trace = self.trace.clone();
         let decisions = Some(Rc::clone(self.decisions.get_or_insert_default()));
-        let measurement = Measurement { received: None, ..self.measurement };
+        let measurement =
+            Measurement { received: None, exchange: self.measurement.exchange.clone(), ..self.measurement };
         let copy = Self { head, measurement, downstream, trace, decisions, denial: None, ..*self };
         copy.record(worker, &worker.shared.passthrough, &worker.shared.no_upstream).0
     }
