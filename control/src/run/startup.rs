@@ -72,6 +72,10 @@ impl<'a> Startup<'a> {
         readiness: Readiness,
         drain: Drain,
     ) -> Self {
+        // This mesh configuration is no object, so it cannot have findings.
+        for (field, reason) in config.mesh_config.warnings() {
+            tracing::warn!(%field, %reason, "a part of meshConfig has no effect");
+        }
         let local_cluster = LocalCluster {
             mesh: config.common.mesh.clone(),
             cluster: config.common.cluster.clone(),

@@ -3,6 +3,7 @@
 pub mod authorizer;
 mod ext_authz;
 mod lua;
+mod mesh_config;
 mod process;
 mod protobuf;
 mod raw;

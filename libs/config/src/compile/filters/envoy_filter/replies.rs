@@ -63,5 +63,11 @@ fn body_format(written: &Node<'_>) -> Translated<(BodyFormat, String)> {
         }
     };
     let content_type = written.get("content_type").text_or(content_type)?.replace(char::is_control, "");
-    Ok((format.or_else(|reason| written.refuse(reason))?, content_type))
+    let format = format.or_else(|reason| written.refuse(reason))?;
+    let checked = match &format {
+        BodyFormat::Text(text) => text.check_names(),
+        BodyFormat::Json(json) => json.check_names(),
+    };
+    checked.or_else(|reason| written.refuse(reason))?;
+    Ok((format, content_type))
 }
