@@ -50,7 +50,7 @@ pub(crate) struct Draft {
     pub(crate) selector: BTreeMap<String, String>,
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) exported: Option<Consumers>,
-    /// The namespaces of this cluster that know it.
+    /// The namespaces of this cluster that know it. `None`: nothing has set them, so all do.
     pub(crate) visibility: Option<Visibility>,
     pub(crate) labels: BTreeMap<String, String>,
     /// Requests a second that one endpoint can handle.

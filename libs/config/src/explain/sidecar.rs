@@ -30,7 +30,8 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
     let mut scope = scope.unwrap_or_else(|| known.nearest_scope(&view.proxy));
     let host = format!("{}:{}", known.host(scope), call.port);
     if let Some(hidden) = view.first_hidden(&known) {
-        let reason = format!("its annotation {EXPORT_TO_ANNOTATION} hides {host} from {}", view.proxy.namespace);
+        let reason =
+            format!("its annotation {EXPORT_TO_ANNOTATION} or its default hides {host} from {}", view.proxy.namespace);
         return outside(explainer, &format!("Service {hidden}"), reason);
     }
     if !view.imports(&known, Some(call.port)) {

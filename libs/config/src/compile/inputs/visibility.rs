@@ -28,7 +28,9 @@ impl Visibility {
 
     /// Returns the visibility of a service without the annotation, by the default of the mesh configuration.
     pub(crate) fn by_default(service: &ServiceName, export_to: &[String], gateways: GatewayNames) -> Self {
-        if export_to.is_empty() {
+        // The mesh's own egress gateway exists for callers in other namespaces, and the chart cannot annotate its Service.
+        let is_egress_gateway = service.namespace() == gateways.namespace() && service.name() == "istio-egressgateway";
+        if export_to.is_empty() || is_egress_gateway {
             return Self::default();
         }
         let entries = export_to.iter().map(String::as_str).filter(|entry| *entry != "~");

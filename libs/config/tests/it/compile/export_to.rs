@@ -126,6 +126,15 @@ fn a_service_without_the_annotation_follows_the_default_of_the_mesh() {
 }
 
 #[test]
+fn an_imported_service_follows_the_default_too() {
+    let west = Cluster::new("west", &[&service(""), &yaml("ServiceExport bank/ledger", "", "")], &[]);
+    let mut east = Cluster::new("east", &[], &[]);
+    east.local_cluster.mesh_config.default_service_export_to = vec![".".into()];
+    east.import_from(&west);
+    assert_eq!(knowing(&east.compile()), "bank");
+}
+
+#[test]
 fn a_default_acts_as_if_each_object_without_export_to_had_it() {
     let entry = "hosts: [api.example.test], resolution: DNS, ports: [{name: http, number: 80, protocol: HTTP}]";
     let route = "hosts: [ledger], http: [{timeout: 1s, route: [{destination: {host: ledger}}]}]";
