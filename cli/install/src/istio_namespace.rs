@@ -1,8 +1,8 @@
-//! The objects of an installation in `istio-system`, where the ingress and the egress gateway may run. The namespace is
-//! shared with Istio and with users, so the mesh takes nothing over there, and never deletes the namespace.
+//! The objects of an installation in `istio-system` and `istio-ingress`, where its gateways may run. These namespaces are
+//! shared with Istio and with users, so the mesh takes nothing over there, and never deletes them.
 
 use anyhow::{Result, bail};
-use isthmus_core::model::ingress::{GatewayNames, ISTIO_NAMES_VALUE};
+use isthmus_core::model::ingress::{GatewayNames, IngressNamespace};
 use isthmus_kubernetes::kubectl::{
     dynamic::{DynamicClient, ObjectError},
     reference::{ObjectKind, Reference},
@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{manifests::Manifest, release::FIELD_MANAGER};
 use crate::ownership::is_created_by_mesh;
 
-/// The name of the namespace.
+/// The namespace of the gateways under the names of `istioctl install`.
 pub const NAMESPACE: &str = GatewayNames::Istio.namespace();
 /// The kinds that the gateways have there.
 const KINDS: [&str; 5] = ["Deployment", "Pod", "PodDisruptionBudget", "Service", "ServiceAccount"];
@@ -25,11 +25,15 @@ pub async fn list(client: &DynamicClient, kind: &ObjectKind, selector: &str) -> 
     if !KINDS.contains(&kind.kind.as_str()) {
         return Ok(vec![]);
     }
-    match client.list(kind, Some(NAMESPACE), selector).await {
-        // Most installations have nothing there, so their users need no permission for the namespace.
-        Err(ObjectError { code: Some(403), .. }) => Ok(vec![]),
-        result => result,
+    let mut found = vec![];
+    for namespace in IngressNamespace::NAMES {
+        match client.list(kind, Some(namespace), selector).await {
+            // Most installations have nothing there, so their users need no permission for the namespace.
+            Err(ObjectError { code: Some(403), .. }) => {}
+            result => found.extend(result?),
+        }
     }
+    Ok(found)
 }
 
 /// Checks that none of the objects would replace one of Istio's gateways, before anything is changed.
@@ -38,7 +42,7 @@ pub async fn list(client: &DynamicClient, kind: &ObjectKind, selector: &str) -> 
 /// If something else has created one of them, or the API server does not answer.
 pub async fn check_names_are_free(client: &DynamicClient, objects: &[Manifest]) -> Result<()> {
     for Manifest { reference, .. } in objects {
-        if reference.namespace.as_deref() == Some(NAMESPACE) {
+        if reference.namespace.as_deref().is_some_and(|namespace| IngressNamespace::NAMES.contains(&namespace)) {
             check_is_free(reference, client.find(reference).await?.as_ref())?;
         }
     }
@@ -48,9 +52,10 @@ pub async fn check_names_are_free(client: &DynamicClient, objects: &[Manifest]) 
 fn check_is_free(reference: &Reference, existing: Option<&Value>) -> Result<()> {
     if existing.is_some_and(|existing| !is_created_by_mesh(existing)) {
         let kind = reference.kind.kind.to_lowercase();
+        let namespace = reference.namespace.as_deref().unwrap_or(NAMESPACE);
         bail!(
-            "{reference} exists and the mesh did not create it, so {ISTIO_NAMES_VALUE} would replace a gateway of Istio; \
-             remove that gateway first, or hand the object over with `kubectl -n {NAMESPACE} label --overwrite {kind} {} \
+            "{reference} exists and the mesh did not create it, so these values would replace a gateway of Istio; \
+             remove that gateway first, or hand the object over with `kubectl -n {namespace} label --overwrite {kind} {} \
              app.kubernetes.io/managed-by={FIELD_MANAGER}`",
             reference.name
         );

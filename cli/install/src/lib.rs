@@ -12,7 +12,7 @@
 //! | `obstacles` | changes that the API server refuses, and how they are applied anyway |
 //! | `member` | the volume and the pod of the federation member, which its StatefulSet does not change |
 //! | [`cluster`] | reads and applies objects |
-//! | [`istio_namespace`] | the gateways' objects in `istio-system` |
+//! | [`istio_namespace`] | the gateways' objects in Istio's namespaces |
 //! | `coexistence` | refuses Istio's names while istio-cni runs |
 //! | `gated_pods` | the pods that depend on the node agent when it is removed |
 //! | [`ambient_removal`] | takes all pods out of ambient mode, and ends the node proxies |

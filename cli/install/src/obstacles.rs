@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use futures_util::future::join_all;
-use isthmus_access::json::list_at;
+use isthmus_access::json::{list_at, text_at};
 use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
     kubectl::{
@@ -37,7 +37,7 @@ pub enum Obstacle {
     LoadBalancerClass,
     /// The fixed address of a Service changes.
     ClusterIp,
-    /// A Service moves to another namespace, and the old Service holds its node ports.
+    /// A Service gets another name or namespace, and the old Service holds its node ports.
     NodePorts,
     /// The volume claim template of the federation member changes.
     VolumeClaim,
@@ -63,12 +63,8 @@ pub async fn find(client: &DynamicClient, objects: &[Manifest]) -> Result<Obstac
 
 async fn obstacle_of(client: &DynamicClient, object: &Manifest) -> Result<Option<Obstacle>, ObjectError> {
     let Manifest { reference, document } = object;
-    if has_fixed_node_port(document) {
-        // Without the permission for the other namespace, the user has installed nothing there.
-        let old = client.find(&before_move(reference)).await.ok().flatten();
-        if old.is_some_and(|old| is_created_by_mesh(&old)) {
-            return Ok(Some(Obstacle::NodePorts));
-        }
+    if has_fixed_node_port(document) && before_move(client, reference, document).await?.is_some() {
+        return Ok(Some(Obstacle::NodePorts));
     }
     let Err(error) = client.apply(reference, document, true).await else { return Ok(None) };
     let existing = client.find(reference).await?.unwrap_or_default();
@@ -90,11 +86,21 @@ fn has_fixed_node_port(document: &Value) -> bool {
     list_at(document, "/spec/ports").iter().any(|port| port.get("nodePort").is_some())
 }
 
-/// Returns where the Service of a gateway is with the other value of `meshConfig.istioGatewayNames`.
-fn before_move(service: &Reference) -> Reference {
-    let is_in_system = service.namespace.as_deref() == Some(SYSTEM_NAMESPACE);
-    let other = if is_in_system { istio_namespace::NAMESPACE } else { SYSTEM_NAMESPACE };
-    Reference::namespaced("v1", "Service", other, &service.name)
+/// Returns the Service that the ingress or the egress gateway has under other names.
+async fn before_move(
+    client: &DynamicClient,
+    service: &Reference,
+    document: &Value,
+) -> Result<Option<Reference>, ObjectError> {
+    let component = text_at(document, "/metadata/labels/app.kubernetes.io~1component");
+    if !["ingress", "egress"].contains(&component) {
+        return Ok(None);
+    }
+    let selector = format!("app.kubernetes.io/name=isthmus,app.kubernetes.io/component={component}");
+    let mut existing = client.list(&service.kind, Some(SYSTEM_NAMESPACE), &selector).await?;
+    existing.extend(istio_namespace::list(client, &service.kind, &selector).await?);
+    let own = existing.iter().filter(|old| is_created_by_mesh(old));
+    Ok(own.filter_map(Reference::from_document).find(|old| old != service))
 }
 
 /// Judges the error of a dry run. `None`: the real request may succeed, because it follows objects that it needs.
@@ -149,7 +155,7 @@ impl Obstacle {
                 member::wait_until_deleted(client, object).await
             }
             Self::NodePorts => {
-                let old = before_move(object);
+                let Some(old) = before_move(client, object, document).await? else { return Ok(()) };
                 client.delete(&old, false).await?;
                 member::wait_until_deleted(client, &old).await
             }

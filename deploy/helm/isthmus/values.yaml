@@ -363,10 +363,8 @@ crds:
   keep: true
 
 # The fields of Istio's meshConfig that the mesh reads, such as extensionProviders and rootNamespace (docs/reference/resources.md).
-# The fields disableShadowHostSuffix, jwksProxy and istioGatewayNames are not Istio's.
-# With istioGatewayNames: true, the ingress and the egress gateway run in istio-system under Istio's
-# names for their Services and service accounts, so that policies and routes for Istio's gateways apply to them. The
-# namespace is created if it is missing, and never deleted. It needs its own copy of image.pullSecrets.
+# The fields disableShadowHostSuffix, jwksProxy, istioGatewayNames and ingressNames are not Istio's.
+# The last two give the ingress and the egress gateway the names of Istio's gateways (docs/traffic/ingress.md).
 meshConfig: {}
 
 istio:

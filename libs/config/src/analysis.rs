@@ -14,6 +14,8 @@ use std::{
     sync::Arc,
 };
 
+use isthmus_core::model::ingress::OwnGateways;
+
 pub use self::message::{Code, Level, Message};
 use crate::{
     compile::{Compiled, Files, Finding, Workload, finding::Kind},
@@ -54,6 +56,8 @@ pub struct Analysis {
     pub compiled: Compiled,
     /// A pod of each workload in the files.
     pub workloads: Vec<Arc<Workload>>,
+    /// The mesh's own gateways, as the files name them.
+    pub own_gateways: OwnGateways,
 }
 
 /// Analyzes files. Objects without a namespace are in `namespace`.
@@ -80,8 +84,9 @@ pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, isthmus
     messages.extend(ingress_ports::find(&compiled).into_iter().filter_map(|found| contents.of_missing_port(found)));
     messages.sort();
     messages.dedup();
+    let own_gateways = contents.own_gateways();
     let Contents { objects, passed_over, workloads, .. } = contents;
-    Ok(Analysis { messages, has_refusals, objects, passed_over, compiled, workloads })
+    Ok(Analysis { messages, has_refusals, objects, passed_over, compiled, workloads, own_gateways })
 }
 
 /// What the files have.
@@ -135,6 +140,14 @@ impl Contents {
             self.files.insert(file.name.clone(), objects);
             self.documents.insert((file.name.clone(), object.line), document);
         }
+    }
+
+    fn own_gateways(&self) -> OwnGateways {
+        let configured = self.documents.values().find_map(|document| match &document.object.as_ref()?.body {
+            Body::MeshConfig(config) => Some(OwnGateways::new(config)),
+            _ => None,
+        });
+        configured.unwrap_or_default()
     }
 
     fn document_at(&self, file: &str, line: u64) -> Option<&Document> {

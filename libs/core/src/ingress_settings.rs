@@ -1,9 +1,13 @@
 //! What an ingress assumes about the proxies in front of it, and how it reads paths. The fields are those of Istio's
 //! `meshConfig`.
 
+mod names;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+pub use self::names::{IngressIdentity, IngressNames, IngressNamespace, InlineName};
 
 /// The settings of all ingresses of a cluster. Sidecars get them too, to know the identity of the mesh's own ingress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +23,10 @@ pub struct Settings {
     /// True if the mesh's own ingress and egress gateway run under Istio's names.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub istio_gateway_names: bool,
+    /// The identity that `meshConfig.ingressNames` gives the mesh's own ingress. Proxies before 0.4.0 ignore it, and so
+    /// treat that ingress like any other caller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ingress_identity: Option<IngressIdentity>,
 }
 
 impl Settings {

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use isthmus_core::model::ingress::GatewayNames;
+use isthmus_core::model::ingress::{GatewayNames, IngressNamespace};
 use isthmus_inject::values::Istio;
 use isthmus_runtime::drain::Drain;
 use kube::{Client, api::Patch};
@@ -23,7 +23,7 @@ use crate::{
     status::{ObjectStatus, patch_status},
 };
 
-/// The Service of the mesh's ingress.
+/// The Service of the mesh's ingress under its default names.
 const SERVICE: &str = "istio-ingressgateway";
 
 /// The addresses, and the Ingresses that are to have them.
@@ -56,10 +56,11 @@ impl Updates {
     }
 }
 
-/// Returns the Service of the mesh's ingress. In `istio-system`, only its labels tell it from that of Istio.
+/// Returns the Service of the mesh's ingress. In Istio's namespaces, only its labels tell it from that of Istio.
 fn own_service(cache: &Cache) -> Option<&ObjectStatus> {
-    let under_istio_name = cache.service_status(GatewayNames::Istio.namespace(), SERVICE);
-    let own = under_istio_name.filter(|service| has_ingress_labels(cache, &service.key));
+    let services = cache.object_statuses().filter(|object| object.kind == Kind::Service);
+    let mut beside_istio = services.filter(|service| IngressNamespace::NAMES.contains(&service.key.namespace.as_str()));
+    let own = beside_istio.find(|service| !service.load_balancer.is_empty() && has_ingress_labels(cache, &service.key));
     own.or_else(|| cache.service_status(GatewayNames::Isthmus.namespace(), SERVICE))
 }
 

@@ -8,7 +8,10 @@ use std::{
 };
 
 use isthmus_core::{
-    model::{ingress::GatewayNames, security::MtlsMode},
+    model::{
+        ingress::{SHARED_NAMESPACES, is_own_ingress},
+        security::MtlsMode,
+    },
     name::{ClusterName, ServiceName, SpiffeId},
 };
 use isthmus_runtime::tls::VerifiedPeer;
@@ -70,8 +73,8 @@ impl Client {
     pub(crate) fn is_ingress(&self, worker: &Worker) -> bool {
         let Some(identity) = &self.identity else { return false };
         // The settings are read only for a caller that could be the ingress.
-        GatewayNames::Istio.is_ingress(identity)
-            && GatewayNames::new(worker.shared.servers.table.load().settings.istio_gateway_names).is_ingress(identity)
+        SHARED_NAMESPACES.contains(&identity.namespace())
+            && is_own_ingress(&worker.shared.servers.table.load().settings, identity)
     }
 
     /// Returns true if it is in another cluster, to which its service is not exported.

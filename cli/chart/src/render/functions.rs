@@ -19,7 +19,7 @@ type Family = fn(&str, &[Value]) -> Option<Value>;
 
 const FAMILIES: [(Family, &str); 5] = [
     (logic, "add default empty int ternary"),
-    (strings, "base contains hasPrefix hasSuffix lower nindent quote replace sha256sum toString trim trunc"),
+    (strings, "base contains hasPrefix hasSuffix lower nindent quote replace sha256sum toString trim trimPrefix trunc"),
     (lists, "append concat first has last list prepend sortAlpha uniq"),
     (maps, "deepCopy dict dig get hasKey lookup merge mergeOverwrite omit pick set"),
     (formats, "fromJson fromJsonArray fromYaml toJson toYaml"),
@@ -87,6 +87,7 @@ fn strings(name: &str, arguments: &[Value]) -> Option<Value> {
             .into(),
         ("toString", [value]) => value.to_string().into(),
         ("trim", [Text(text)]) => text.trim().into(),
+        ("trimPrefix", [Text(prefix), Text(text)]) => text.strip_prefix(&**prefix).unwrap_or(text).into(),
         ("trunc", [Int(length), Text(text)]) => text.get(..text.len().min(usize::try_from(*length).ok()?))?.into(),
         _ => return None,
     })

@@ -241,7 +241,9 @@ pub fn cases() -> Vec<Vec<Setting>> {
     let types = ["ingress.service.type=LoadBalancer", "ingress.service.type=ClusterIP"].map(of_type);
     let of_node = [parse(&NODE_SETTINGS), parse(CASES[1])].concat();
     let of_ambient = [of_node.clone(), parse(&AMBIENT_SETTINGS)].concat();
-    CASES.map(parse).into_iter().chain(of_proxies).chain(types).chain([of_node, of_ambient]).collect()
+    let under_helm_names =
+        parse(&["ingress.enabled=true", r#"meshConfig={"ingressNames": {"name": "istio-ingress"}}"#]);
+    CASES.map(parse).into_iter().chain(of_proxies).chain(types).chain([of_node, of_ambient, under_helm_names]).collect()
 }
 
 #[test]

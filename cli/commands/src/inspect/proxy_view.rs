@@ -15,7 +15,7 @@ use isthmus_config::{
 };
 use isthmus_core::model::{
     Resource,
-    ingress::{EGRESS_ACCOUNT, GatewayNames, INGRESS_ACCOUNT, Settings, TARGET_PORTS, own_labels},
+    ingress::{INGRESS_ACCOUNT, OwnGateway, TARGET_PORTS},
     proxy::Proxy,
 };
 use isthmus_output::stderr;
@@ -141,18 +141,20 @@ fn find_proxy(analysis: &Analysis, wanted: WorkloadName<'_>) -> Option<Proxy> {
         ingress_ports: Some(TARGET_PORTS.into()),
         ..sidecar(namespace, account, labels)
     };
-    let names = match analysis.compiled.resources.get(Settings::KEY).map(AsRef::as_ref) {
-        Some(Resource::IngressSettings(settings)) => GatewayNames::new(settings.istio_gateway_names),
-        _ => GatewayNames::default(),
+    let built_in = |own: &OwnGateway, labels| Proxy {
+        ingress_ports: Some(own.target_ports().iter().copied().collect()),
+        ..sidecar(own.namespace, &own.service_account, labels)
     };
-    let is_named = |own: &&str| name.ends_with(own) || own.strip_suffix("gateway") == Some(name);
-    if let Some(own) = [INGRESS_ACCOUNT, EGRESS_ACCOUNT].into_iter().find(is_named) {
-        return Some(ingress(names.namespace(), names.service_account(own), own_labels(own)));
+    let is_named = |own: &&OwnGateway| {
+        name == own.service || name.ends_with(own.role) || own.role.strip_suffix("gateway") == Some(name)
+    };
+    if let Some(own) = analysis.own_gateways.iter().find(is_named) {
+        return Some(built_in(own, own.labels.clone()));
     }
     let is_wanted = |namespace: &str| wanted.allows_namespace(namespace);
     let gateway = analysis.compiled.resources.values().find_map(|resource| match &**resource {
         Resource::Ingress(one) if one.name == name && is_wanted(&one.namespace) && !one.own_namespace_only => {
-            Some(ingress(names.namespace(), names.service_account(INGRESS_ACCOUNT), one.selector.clone()))
+            Some(built_in(&analysis.own_gateways.ingress, one.selector.clone()))
         }
         Resource::Ingress(one) if one.name == name && is_wanted(&one.namespace) => {
             Some(ingress(&one.namespace, INGRESS_ACCOUNT, one.selector.clone()))

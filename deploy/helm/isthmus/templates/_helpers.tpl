@@ -8,9 +8,25 @@ result of `set` and `merge`.
 {{/* The namespace. It is fixed, because it is part of the identities of the mesh's own components. */}}
 {{- define "isthmus.namespace" -}}isthmus-system{{- end }}
 
-{{/* Returns "true" if the ingress and the egress gateway run in istio-system under Istio's names, else nothing. */}}
-{{- define "isthmus.hasIstioGatewayNames" -}}
-{{- if (.Values.meshConfig | default dict).istioGatewayNames }}true{{ end }}
+{{/* The names of the ingress or the egress gateway, as JSON. Control derives the same names in OwnGateways. (root, component) */}}
+{{- define "isthmus.gatewayNames" -}}
+{{- $config := .root.Values.meshConfig | default dict }}
+{{- $role := printf "%sgateway" .component }}
+{{- $name := printf "istio-%s" $role }}
+{{- if and (eq .component "ingress") (hasKey $config "ingressNames") (ne (toJson (get $config "ingressNames")) "null") }}
+{{- $given := get $config "ingressNames" }}
+{{- $name = get $given "name" }}
+{{- if not $name }}{{ fail "meshConfig.ingressNames has no name; set it to the name of the Service of Istio's gateway" }}{{ end }}
+{{- $namespace := get $given "namespace" | default "istio-ingress" }}
+{{- $account := get $given "serviceAccount" | default $name }}
+{{- $app := get $given "appLabel" | default $name }}
+{{- $istio := get $given "istioLabel" | default (trimPrefix "istio-" $name) }}
+{{- dict "namespace" $namespace "service" $name "account" $account "app" $app "istio" $istio "ofHelm" true | toJson }}
+{{- else if get $config "istioGatewayNames" }}
+{{- dict "namespace" "istio-system" "service" $name "account" (printf "%s-service-account" $name) "app" $name "istio" $role "ofHelm" false | toJson }}
+{{- else }}
+{{- dict "namespace" "isthmus-system" "service" $name "account" $role "app" $name "istio" $role "ofHelm" false | toJson }}
+{{- end }}
 {{- end }}
 
 {{/* Checks that the schema cannot express. Returns nothing. */}}
@@ -85,8 +101,9 @@ labels:
   # These pods get no sidecar, neither of Isthmus nor of Istio.
   sidecar.istio.io/inject: "false"
   {{- if and .proxy (ne .component "cluster-proxy") }}
-  istio: {{ .component }}gateway
-  app: istio-{{ .component }}gateway
+  {{- $names := include "isthmus.gatewayNames" . | fromJson }}
+  istio: {{ toYaml $names.istio }}
+  app: {{ toYaml $names.app }}
   {{- if and (include "isthmus.istio" .root) (not (hasKey (.values.podLabels | default dict) "istio.io/dataplane-mode")) }}
   istio.io/dataplane-mode: none
   {{- end }}
@@ -129,6 +146,10 @@ securityContext:
   fsGroup: 1337
   {{- end }}
   seccompProfile: {type: RuntimeDefault}
+  {{- if get (include "isthmus.gatewayNames" . | fromJson) "ofHelm" }}
+  # It listens on the ports 80 and 443, as the gateway of Istio's chart does.
+  sysctls: [{name: net.ipv4.ip_unprivileged_port_start, value: "0"}]
+  {{- end }}
 {{- with .root.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -185,7 +206,7 @@ env:
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
   - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-  {{- if and .proxy (ne .component "cluster-proxy") (include "isthmus.hasIstioGatewayNames" .root) }}
+  {{- if and .proxy (ne .component "cluster-proxy") (ne (get (include "isthmus.gatewayNames" . | fromJson) "namespace") "isthmus-system") }}
   {{- /* A pod cannot read a ConfigMap of another namespace. */}}
   - {name: ISTHMUS_MESH, value: {{ .root.Values.mesh.domain | quote }}}
   - {name: ISTHMUS_CLUSTER, value: {{ .root.Values.cluster.name | quote }}}

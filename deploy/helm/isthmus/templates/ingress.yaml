@@ -1,8 +1,13 @@
 {{- /* The ingress and the egress gateway: the proxy without an application. Labels, ports and the names of the Services are those
 of Istio's, so that Gateways select them unchanged. */ -}}
-{{- $istioNames := include "isthmus.hasIstioGatewayNames" $ }}
-{{- $namespace := ternary "istio-system" (include "isthmus.namespace" $) (not (empty $istioNames)) }}
-{{- if and $istioNames (or (dig "ingress" "enabled" false $.Values.AsMap) (dig "egress" "enabled" false $.Values.AsMap)) }}
+{{- $namespaces := list }}
+{{- range $component := list "ingress" "egress" }}
+{{- $names := include "isthmus.gatewayNames" (dict "root" $ "component" $component) | fromJson }}
+{{- if and (dig $component "enabled" false $.Values.AsMap) (ne $names.namespace "isthmus-system") }}
+{{- $namespaces = append $namespaces $names.namespace }}
+{{- end }}
+{{- end }}
+{{- range $namespace := uniq $namespaces }}
 {{- /* Helm refuses to take over a namespace that something else has created. */}}
 {{- $existing := lookup "v1" "Namespace" "" $namespace }}
 {{- if or (not $existing) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $existing) $.Release.Name) }}
@@ -20,7 +25,9 @@ metadata:
 {{- $values := get $.Values $component | default dict }}
 {{- if $values.enabled }}
 {{- $role := dict "root" $ "component" $component "values" $values "proxy" true }}
-{{- $account := printf (ternary "istio-%sgateway-service-account" "%sgateway" (not (empty $istioNames))) $component }}
+{{- $names := include "isthmus.gatewayNames" $role | fromJson }}
+{{- $namespace := $names.namespace }}
+{{- $account := toYaml $names.account }}
 ---
 # Control sends the keys of Gateways to this identity.
 apiVersion: v1
@@ -35,11 +42,11 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Service
 metadata:
-  name: istio-{{ $component }}gateway
+  name: {{ toYaml $names.service }}
   namespace: {{ $namespace }}
   labels:
     {{- include "isthmus.labels" $role | nindent 4 }}
-    istio: {{ $component }}gateway
+    istio: {{ toYaml $names.istio }}
   {{- with $values.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -49,6 +56,16 @@ spec:
   {{- $spec := omit $values.service "annotations" }}
   {{- if ne (get $spec "type") "LoadBalancer" }}{{ $spec = omit $spec "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" }}{{ end }}
   {{- if eq (get $spec "type") "ClusterIP" }}{{ $spec = omit $spec "externalTrafficPolicy" }}{{ end }}
+  {{- /* Policies name the ports on which a gateway listens, and Istio's chart leads each port to itself. So do the default ports then. */}}
+  {{- $written := list }}
+  {{- $direct := list }}
+  {{- range $port := get $spec "ports" | default (list) }}
+  {{- $written = append $written (printf "%s:%s" (toString (get $port "name")) (toString (get $port "targetPort"))) }}
+  {{- $direct = append $direct (set (deepCopy $port) "targetPort" $port.port) }}
+  {{- end }}
+  {{- if and $names.ofHelm (eq (toJson $written) (toJson (list "status-port:15021" "http:8080" "https:8443"))) }}
+  {{- $spec = set $spec "ports" $direct }}
+  {{- end }}
   {{- range $field, $value := $spec }}
   {{- if $value }}
   {{ $field }}: {{ toJson $value }}
@@ -56,7 +73,7 @@ spec:
   {{- end }}
   selector:
     {{- include "isthmus.selector" $role | nindent 4 }}
-    istio: {{ $component }}gateway
+    istio: {{ toYaml $names.istio }}
 ---
 apiVersion: apps/v1
 kind: Deployment

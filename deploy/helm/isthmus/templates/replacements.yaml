@@ -46,12 +46,17 @@ spec: {{ toJson .spec }}
 {{- end }}
 {{- end }}
 
-{{- /* meshConfig.istioGatewayNames moves a Service to another namespace, and the old Service holds its node ports. */}}
-{{- if and (eq (get $new "kind") "Service") (contains "\"nodePort\"" (toJson $new.spec)) }}
-{{- $other := ternary "istio-system" $namespace (eq $new.metadata.namespace $namespace) }}
-{{- $moved := lookup "v1" "Service" $other $new.metadata.name }}
-{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $moved) $.Release.Name }}
-{{- include "isthmus.removal" (dict "object" $moved "order" 0 "spec" (dict "clusterIP" "None")) }}
+{{- /* With other names the ingress or the egress gateway gets a new Service, and the old Service holds its node ports. */}}
+{{- $component := dig "metadata" "labels" "app.kubernetes.io/component" "" $new }}
+{{- if and (eq (get $new "kind") "Service") (has $component (list "ingress" "egress")) (contains "\"nodePort\"" (toJson $new.spec)) }}
+{{- range $place := list $namespace "istio-system" "istio-ingress" }}
+{{- range $old := get (lookup "v1" "Service" $place "") "items" | default list }}
+{{- $isOwn := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) $.Release.Name }}
+{{- $stays := and (eq $place $new.metadata.namespace) (eq $old.metadata.name $new.metadata.name) }}
+{{- if and $isOwn (not $stays) (eq (dig "metadata" "labels" "app.kubernetes.io/component" "" $old) $component) }}
+{{- include "isthmus.removal" (dict "object" $old "order" 0 "spec" (dict "clusterIP" "None")) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{changed_keys::is_same, model::ingress::GatewayNames, name::ClusterName, statement::ImportRules};
+use isthmus_core::{changed_keys::is_same, model::ingress::OwnGateways, name::ClusterName, statement::ImportRules};
 
 use super::{
     Inputs,
@@ -25,7 +25,7 @@ pub(crate) struct Context {
     pub(crate) import_rules: ImportRules,
     pub(crate) regions: Regions,
     pub(crate) roots: RootNamespaces,
-    pub(crate) gateway_names: GatewayNames,
+    pub(crate) own_gateways: OwnGateways,
     /// The `exportTo` of services without that annotation. Empty: all namespaces.
     pub(crate) default_export_to: Vec<String>,
     /// The namespaces whose services are all global.
@@ -62,7 +62,7 @@ impl Context {
             import_rules: statements::import_rules(inputs, objects),
             regions: Regions::new(inputs, statements::local_specs(inputs, objects)),
             roots: RootNamespaces::new(config),
-            gateway_names: GatewayNames::new(config.istio_gateway_names),
+            own_gateways: OwnGateways::new(config),
             default_export_to: ExportDefaults::new(config).services,
             global_namespaces: global::namespaces(objects.shared()),
             distributing_namespaces: traffic_distribution::namespaces(objects.shared()),
@@ -94,7 +94,7 @@ impl Context {
             && self.shadow_suffix == other.shadow_suffix
             && self.cluster_proxy == other.cluster_proxy
             && self.roots == other.roots
-            && self.gateway_names == other.gateway_names
+            && self.own_gateways == other.own_gateways
             && self.default_export_to == other.default_export_to
             && self.zones == other.zones
             && self.drained_zones == other.drained_zones

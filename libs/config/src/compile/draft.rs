@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use isthmus_core::{
     mcs::PortProtocol,
-    model::ingress::GatewayNames,
+    model::ingress::OwnGateways,
     statement::{Consumers, Port},
 };
 
@@ -76,7 +76,7 @@ impl Draft {
         objects: &[Located],
         in_global_namespace: bool,
         regions: &Regions,
-        gateways: GatewayNames,
+        gateways: &OwnGateways,
     ) -> Option<Self> {
         if objects.iter().all(|located| matches!(located.object.body, Body::EndpointSlice(_) | Body::ProxyService(_))) {
             return None;

@@ -33,13 +33,12 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     });
     let gateways: BTreeMap<_, _> = gateways.collect();
     let mut bound = binding::by_gateway(sources.objects, |name| gateways.contains_key(name), &mut output.findings);
-    conflicts::report(gateways.values().copied().collect(), &mut output.findings);
+    conflicts::report(gateways.values().copied().collect(), sources.own_gateways(), &mut output.findings);
     let secrets = Secrets::new(sources);
     let mut services = ServicesByNamespace::default();
-    let names = sources.gateway_names();
     for (name, (located, spec)) in gateways {
         let metadata = &located.object.metadata;
-        let caller = proxies::namespace(spec, located.namespace(), names);
+        let caller = proxies::namespace(spec, located.namespace(), sources.own_gateways());
         let bound = bound.remove(&name).unwrap_or_default();
         let mut binding = Binding::new(sources, (&name, located.namespace()), caller, bound, &mut output.findings);
         let ports: Vec<_> = spec.servers.iter().map(|server| server.port.number).collect();
@@ -75,6 +74,7 @@ fn settings(sources: &SharedSources<'_>) -> Option<Settings> {
         normalization: config.path_normalization.normalization,
         termination_drain_duration: config.default_config.termination_drain_duration,
         istio_gateway_names: config.istio_gateway_names,
+        ingress_identity: config.ingress_names.as_ref().map(|names| names.identity()),
     };
     Some(settings).filter(|settings| !is_default(settings))
 }
@@ -86,7 +86,8 @@ fn servers(
     binding: &mut Binding<'_>,
     output: &mut SharedOutput,
 ) -> Vec<Server> {
-    let (namespace, accounts) = (located.namespace(), &proxies::own_accounts(spec));
+    let namespace = located.namespace();
+    let accounts = &proxies::own_accounts(spec, &secrets.own_gateways);
     let mut compiler = TlsCompiler { secrets, namespace, accounts, credentials: vec![], problems: vec![] };
     let mut servers = vec![];
     for (index, server) in spec.servers.iter().enumerate() {

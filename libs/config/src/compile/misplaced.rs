@@ -8,14 +8,13 @@ pub(super) mod gateway_selectors;
 use std::collections::BTreeMap;
 
 use isthmus_core::{
-    model::ingress::{GatewayNames, OWN_GATEWAYS, SHARED_NAMESPACES, own_labels},
+    model::ingress::{OwnGateway, SHARED_NAMESPACES},
     name::SYSTEM_NAMESPACE,
 };
 
 use super::{
     finding::{Finding, Kind},
     inputs::{
-        gateway_names::selects_gateway,
         local_objects::LocalObjects,
         located::Located,
         root_namespaces::{DEFAULT_ROOTS, RootNamespaces},
@@ -29,10 +28,9 @@ type Labels = BTreeMap<String, String>;
 
 pub(super) fn report(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let roots = RootNamespaces::new(sources.mesh_config());
-    let names = sources.gateway_names();
     for located in sources.objects.shared() {
         let finding = outside_configured_root(located, &roots)
-            .or_else(|| without_proxies(located, &roots, names, sources))
+            .or_else(|| without_proxies(located, &roots, sources))
             .or_else(|| class_defaults(located));
         output.findings.extend(finding);
     }
@@ -45,7 +43,7 @@ pub(super) fn policies(objects: &LocalObjects, roots: &RootNamespaces) -> Vec<Fi
         let Some(reason) = roots.why_not_root(namespace) else { continue };
         for located in objects.policies().get(namespace).into_iter().flat_map(|policies| policies.values()) {
             if matches!(&located.object.body, Body::Security(spec) if spec.selection() == Selection::default()) {
-                findings.push(located.finding(Kind::Unsupported, "metadata.namespace", reason.clone()));
+                findings.push(located.finding(Kind::Unsupported, "metadata.namespace", reason.clone()).advice());
             }
         }
     }
@@ -86,33 +84,28 @@ fn outside_configured_root(located: &Located, roots: &RootNamespaces) -> Option<
 }
 
 /// Reports an object in a root namespace or in a namespace for gateways that selects no proxy there.
-fn without_proxies(
-    located: &Located,
-    roots: &RootNamespaces,
-    names: GatewayNames,
-    sources: &SharedSources<'_>,
-) -> Option<Finding> {
+fn without_proxies(located: &Located, roots: &RootNamespaces, sources: &SharedSources<'_>) -> Option<Finding> {
     let body = &located.object.body;
     let namespace = located.namespace();
     let (field, labels) = selector(body)?;
     let is_relevant =
         if roots.contains(namespace) { !has_mesh_wide_form(body) } else { SHARED_NAMESPACES.contains(&namespace) };
     // Gateways follow no Sidecar object.
-    let fits_own_gateway =
-        !matches!(body, Body::Sidecar(_)) && OWN_GATEWAYS.iter().any(|gateway| selects(labels, &own_labels(gateway)));
-    if !is_relevant || fits_own_gateway && namespace == names.namespace() {
+    let fits = |gateway: &&OwnGateway| !matches!(body, Body::Sidecar(_)) && selects(labels, &gateway.labels);
+    let fitting: Vec<_> = sources.own_gateways().iter().filter(fits).collect();
+    if !is_relevant || fitting.iter().any(|gateway| gateway.namespace == namespace) {
         return None;
     }
-    // `gateway_names` reports such an object, and names the value that moves the gateways to its namespace.
-    if fits_own_gateway && namespace == names.other().namespace() && selects_gateway(labels) {
+    // `gateway_selectors` reports such an object, and names the value that moves the gateways to its namespace.
+    if !labels.is_empty() && fitting.iter().any(|gateway| gateway.unused_names().namespace() == namespace) {
         return None;
     }
     if sources.workloads_with(namespace, labels).next().is_some() {
         return None;
     }
-    let remedy = match fits_own_gateway {
-        true => format!("for the mesh's own gateways, move it to {}", names.namespace()),
-        false => "move it to the namespace of its workloads".into(),
+    let remedy = match fitting.first() {
+        Some(gateway) => format!("for the mesh's own gateways, move it to {}", gateway.namespace),
+        None => "move it to the namespace of its workloads".into(),
     };
     let reason = format!("it is only for proxies in {namespace}, and selects none there; {remedy}");
     Some(located.finding(Kind::NoEndpoints, field, reason))

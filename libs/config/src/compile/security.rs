@@ -17,7 +17,7 @@ use isthmus_core::{
     json_size::json_size,
     model::{
         Resource,
-        ingress::GatewayNames,
+        ingress::OwnGateways,
         security::{Security, Settings},
     },
     telemetry::MeshConfig,
@@ -76,7 +76,7 @@ impl Scopes {
     /// Returns the resources that may have changed.
     pub(super) fn update(&mut self, config: &MeshConfig, lookup: &Lookup<'_>, outdated: &Outdated<'_>) -> Changes {
         let has_new_settings = std::mem::replace(&mut self.settings, settings(config)) != self.settings;
-        let names = GatewayNames::new(config.istio_gateway_names);
+        let gateways = &OwnGateways::new(config);
         let mut sources: BTreeMap<_, _> = self.scopes.keys().map(|scope| (scope.clone(), vec![])).collect();
         let roots = RootNamespaces::new(config);
         for (namespace, policies) in lookup.objects.policies() {
@@ -91,12 +91,12 @@ impl Scopes {
             }
         }
         // Besides its plan, a namespace with waypoints depends on the ingresses.
-        let are_plans_outdated = self.update_ingresses(lookup, names);
+        let are_plans_outdated = self.update_ingresses(lookup, gateways);
         let mut changes = vec![];
         let mut is_mesh_outdated = has_new_settings;
         for (name, sources) in sources {
             let mut scope = self.scopes.remove(&name).unwrap_or_default();
-            let mut is_changed = scope.resolve(name.as_deref(), sources, &roots, lookup, outdated, names);
+            let mut is_changed = scope.resolve(name.as_deref(), sources, &roots, lookup, outdated, gateways);
             if let Some(namespace) = name.as_deref().filter(|it| has_new_waypoints || outdated.workloads.is_any_in(it))
             {
                 is_changed |= std::mem::replace(&mut scope.plan, waypoint_plan::plan(namespace, lookup)) != scope.plan;
@@ -127,11 +127,11 @@ impl Scopes {
     }
 
     /// Returns true if the ingresses have changed.
-    fn update_ingresses(&mut self, lookup: &Lookup<'_>, names: GatewayNames) -> bool {
+    fn update_ingresses(&mut self, lookup: &Lookup<'_>, gateways: &OwnGateways) -> bool {
         let current = if lookup.waypoints.is_empty() {
             Accounts::new()
         } else {
-            waypoint_plan::ingresses(lookup.gateways, names)
+            waypoint_plan::ingresses(lookup.gateways, gateways)
         };
         std::mem::replace(&mut self.ingresses, current) != self.ingresses
     }
@@ -163,7 +163,7 @@ impl Scope {
         roots: &RootNamespaces,
         lookup: &Lookup<'_>,
         outdated: &Outdated<'_>,
-        gateway_names: GatewayNames,
+        gateways: &OwnGateways,
     ) -> bool {
         let resolve = |located: &_| Resolved::new(located, name.is_none(), lookup);
         let mut is_changed = sources.iter().map(Arc::as_ptr).ne(self.sources.iter().map(Arc::as_ptr));
@@ -184,7 +184,7 @@ impl Scope {
         if is_changed {
             self.coverage = Coverage::default();
         }
-        self.coverage.update(name, &self.policies, lookup.workloads, outdated.workloads, gateway_names);
+        self.coverage.update(name, &self.policies, lookup.workloads, outdated.workloads, gateways);
         is_changed
     }
 }

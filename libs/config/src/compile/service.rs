@@ -86,12 +86,12 @@ impl<'a> Sources<'a> {
             (has_settings || has_defaults && is_imported()).then(Draft::default)
         };
         let objects = self.objects.of_service(name);
-        let mut draft = Draft::new(objects, in_global_namespace, &self.context.regions, self.context.gateway_names)
+        let mut draft = Draft::new(objects, in_global_namespace, &self.context.regions, &self.context.own_gateways)
             .or_else(for_import)?;
         let has_service = draft.defined || is_imported();
         if draft.visibility.is_none() && (has_service || draft.external) {
             draft.visibility =
-                Some(Visibility::by_default(name, &self.context.default_export_to, self.context.gateway_names));
+                Some(Visibility::by_default(name, &self.context.default_export_to, &self.context.own_gateways));
         }
         let host = Host::new(name, objects, (has_service, &draft.ports), |namespace| self.candidates(namespace));
         let is_known = has_service || !host.definitions.is_empty();

@@ -1,13 +1,13 @@
 //! The input and output of a compiler of objects that are not for one service, and the record of what it has read.
 
 use std::{
-    cell::RefCell,
+    cell::{OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use isthmus_core::{
-    model::{HttpRoute, Resource, StreamRoute, WeightedDestination, ingress::GatewayNames},
+    model::{HttpRoute, Resource, StreamRoute, WeightedDestination, ingress::OwnGateways},
     name::ServiceName,
     telemetry::MeshConfig,
 };
@@ -41,6 +41,7 @@ pub(super) struct SharedSources<'a> {
     workloads: &'a Workloads,
     services: &'a Services,
     shadow_suffix: ShadowSuffix,
+    own_gateways: OnceCell<OwnGateways>,
     read: RefCell<Read>,
 }
 
@@ -82,7 +83,15 @@ impl<'a> SharedSources<'a> {
     ) -> Self {
         let local_cluster = inputs.local_cluster;
         let shadow_suffix = ShadowSuffix::new(inputs, objects);
-        Self { local_cluster, objects, workloads, services, shadow_suffix, read: RefCell::default() }
+        Self {
+            local_cluster,
+            objects,
+            workloads,
+            services,
+            shadow_suffix,
+            own_gateways: OnceCell::new(),
+            read: RefCell::default(),
+        }
     }
 
     /// Returns what the compiler has read.
@@ -94,8 +103,8 @@ impl<'a> SharedSources<'a> {
         mesh_config(self.objects, &mut vec![]).unwrap_or(&self.local_cluster.mesh_config)
     }
 
-    pub(super) fn gateway_names(&self) -> GatewayNames {
-        GatewayNames::new(self.mesh_config().istio_gateway_names)
+    pub(super) fn own_gateways(&self) -> &OwnGateways {
+        self.own_gateways.get_or_init(|| OwnGateways::new(self.mesh_config()))
     }
 
     /// Returns the workloads of a namespace that have some labels. A change of their state runs no compiler again.

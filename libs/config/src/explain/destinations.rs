@@ -3,7 +3,7 @@
 use isthmus_core::{
     model::{
         Endpoint,
-        ingress::GatewayNames,
+        ingress::is_own_ingress,
         port_protocol,
         security::{MtlsMode, waypoint::Called},
     },
@@ -94,8 +94,7 @@ impl Hop<'_> {
             self.view.policies(endpoint.identity.namespace(), &endpoint.labels).for_call(Some(port), Some(called));
         let mtls = applied.mtls(Some(port));
         let source_ip = self.caller.proxy.address.filter(|_| self.is_local());
-        let names = GatewayNames::new(self.view.ingress_settings().istio_gateway_names);
-        let is_ingress = names.is_ingress(&identity);
+        let is_ingress = is_own_ingress(&self.view.ingress_settings(), &identity);
         let names_client = self.is_local() && is_ingress;
         let named_client = self.share.call.client.filter(|_| is_ingress && is_http);
         let mut doubts = AddressDoubts::from(CallingProxy { is_remote: !self.is_local(), is_ingress, named_client });

@@ -4,6 +4,7 @@
 //! gateway is the same proxy. Host names are in lower case: a name, `*.suffix` for one or more labels, or `*`.
 
 mod names;
+mod own_gateways;
 mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr};
@@ -12,11 +13,13 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     names::{GatewayNames, ISTIO_NAMES_VALUE, OWN_GATEWAYS},
+    own_gateways::{INGRESS_NAMES_VALUE, OwnGateway, OwnGateways, is_own_ingress},
     tls::{CIPHER_SUITES, CURVES, ClientValidation, CredentialSource, ServerTls, Termination, TlsVersion},
 };
 use super::{HttpRoute, StreamRoute, is_default};
 pub use crate::ingress_settings::{
-    ClientCertDetails, Normalization, PathNormalization, ProxyProtocol, Settings, Topology,
+    ClientCertDetails, IngressNames, IngressNamespace, Normalization, PathNormalization, ProxyProtocol, Settings,
+    Topology,
 };
 use crate::name::SYSTEM_NAMESPACE;
 

@@ -10,7 +10,7 @@ use super::{
     provider::{Empty, FileLog, FileLogFormat, Provider, Signal},
 };
 use crate::ext_authz::Authorizer;
-use crate::ingress_settings::{PathNormalization, Topology};
+use crate::ingress_settings::{IngressNames, PathNormalization, Topology};
 use crate::jwt::ProxySettings;
 use crate::outbound_policy::OutboundPolicy;
 
@@ -73,6 +73,9 @@ pub struct MeshConfig {
     /// field. Proxies get it with the settings of ingresses.
     #[serde(skip_serializing)]
     pub istio_gateway_names: bool,
+    /// Other names for the mesh's own ingress, which come before `istio_gateway_names`. Istio has no such field.
+    #[serde(skip_serializing)]
+    pub ingress_names: Option<Box<IngressNames>>,
     /// False turns `defaultConfig.tracing.zipkin` off. As in Istio, it does not concern providers.
     pub enable_tracing: Option<bool>,
     /// Defaults of sidecars.

@@ -32,3 +32,20 @@ fn nothing_is_in_istio_system_without_the_value_or_without_a_gateway() {
         assert!(render(&settings).iter().all(|object| !object.reference.to_string().contains(NAMESPACE)));
     }
 }
+
+#[test]
+fn only_the_ingress_takes_the_names_and_ports_of_istios_chart() {
+    let objects = render(&["meshConfig.ingressNames.name=istio-edge", "ingress.enabled=true", "egress.enabled=true"]);
+    let find = |name: &str| objects.iter().find(|one| one.reference.to_string() == name).expect(name).document.clone();
+    find("Namespace istio-ingress");
+    find("ServiceAccount istio-ingress/istio-edge");
+    find("Service isthmus-system/istio-egressgateway");
+    let service = find("Service istio-ingress/istio-edge");
+    assert_eq!(service["spec"]["selector"]["istio"], "edge");
+    assert_eq!(service["spec"]["ports"][2]["targetPort"], 443);
+    let pod = &find("Deployment istio-ingress/isthmus-ingress")["spec"]["template"];
+    assert_eq!(pod["metadata"]["labels"]["app"], "istio-edge");
+    assert_eq!(pod["metadata"]["labels"]["istio"], "edge");
+    assert_eq!(pod["spec"]["securityContext"]["sysctls"][0]["value"], "0");
+    assert!(!pod.to_string().contains("configMapKeyRef"), "{pod}");
+}

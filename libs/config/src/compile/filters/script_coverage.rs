@@ -8,7 +8,7 @@ use super::scripts::sources_of;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::{gateway_names, located::Located},
+        inputs::located::Located,
         shared_sources::SharedSources,
     },
     resource::{Body, gateway_api::Spec},
@@ -39,12 +39,11 @@ pub(super) fn report_selector(
     let directions: Vec<_> = scripts.iter().flat_map(|script| &script.directions).collect();
     let is_for_gateways = directions.contains(&&Direction::Ingress);
     let selects_pods = |namespace| sources.workloads_with(namespace, labels).next().is_some();
-    let reason = if gateway_names::selects_gateway(labels) {
-        let names = sources.gateway_names();
-        // `gateway_names` reports an object in the namespace of the other names.
-        let is_usual = |namespace: &&str| [names.namespace(), names.other().namespace()].contains(namespace);
+    let reason = if let Some(gateway) = sources.own_gateways().selected_by(labels) {
+        // `gateway_selectors` reports an object in the namespace of the other names.
+        let is_usual = |namespace: &&str| [gateway.namespace, gateway.unused_names().namespace()].contains(namespace);
         match namespace.filter(|namespace| !is_usual(namespace) && !selects_pods(namespace)) {
-            Some(own) => format!("{own} has no such gateway; for the mesh's own, move it to {}", names.namespace()),
+            Some(own) => format!("{own} has no such gateway; for the mesh's own, move it to {}", gateway.namespace),
             None if is_for_gateways => return None,
             None => format!("it selects a gateway, and its script is only for sidecars; write {for_gateways}"),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::ingress::TARGET_PORTS;
+use isthmus_core::model::ingress::{OwnGateway, OwnGateways};
 
 use super::{binding::split_host, proxies};
 use crate::{
@@ -18,20 +18,24 @@ struct Claim<'a> {
     located: &'a Located,
     gateway: &'a GatewaySpec,
     server: &'a Server,
+    /// The ports for which its proxies listen on another port.
+    target_ports: &'a [(u16, u16)],
 }
 
 /// The first claims on an address, a port and a host, one for each set of proxies. An empty host stands for the port.
 type Claims<'a> = BTreeMap<(&'a str, u16, String), Vec<Claim<'a>>>;
 
-pub(super) fn report(mut gateways: Vec<(&Located, &GatewaySpec)>, findings: &mut Vec<Finding>) {
+pub(super) fn report(mut gateways: Vec<(&Located, &GatewaySpec)>, own: &OwnGateways, findings: &mut Vec<Finding>) {
     gateways.sort_by_key(|(located, _)| {
         let metadata = &located.object.metadata;
         (metadata.created_ms, &metadata.namespace, &metadata.name)
     });
     let mut claims = Claims::new();
     for (located, gateway) in gateways {
+        let target_ports =
+            proxies::own_gateway(&gateway.selector, own).map(OwnGateway::target_ports).unwrap_or_default();
         for (index, server) in gateway.servers.iter().enumerate().filter(|(_, server)| server.unsupported().is_none()) {
-            let problems = Claim { located, gateway, server }.problems(&mut claims).into_iter();
+            let problems = Claim { located, gateway, server, target_ports }.problems(&mut claims).into_iter();
             findings.extend(problems.map(|(field, reason)| {
                 located.finding(Kind::TakesPrecedence, format!("spec.servers[{index}].{field}"), reason)
             }));
@@ -71,9 +75,7 @@ impl<'a> Claim<'a> {
     /// Returns the earlier claim, or else records this one.
     fn earlier(self, claims: &mut Claims<'a>, host: String) -> Option<Self> {
         let number = self.server.port.number;
-        let is_own = !proxies::own_accounts(self.gateway).is_empty();
-        let port =
-            TARGET_PORTS.iter().find(|(port, _)| is_own && *port == number).map_or(number, |(_, target)| *target);
+        let port = self.target_ports.iter().find(|(port, _)| *port == number).map_or(number, |(_, target)| *target);
         let others = claims.entry((&self.server.bind, port, host)).or_default();
         let first =
             others.iter().find(|other| proxies::may_overlap(&other.gateway.selector, &self.gateway.selector)).copied();

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isthmus_core::{
     model::{
         credential::{Credential, Pem, READERS_ANNOTATION, reference},
-        ingress::{GatewayNames, SHARED_NAMESPACES},
+        ingress::{OwnGateways, SHARED_NAMESPACES},
     },
     name::SYSTEM_NAMESPACE,
 };
@@ -23,7 +23,7 @@ const MAX_READERS: usize = 64;
 pub(crate) struct Secrets<'a> {
     /// The content and the readers of each, by namespace and name.
     all: BTreeMap<(&'a str, &'a str), (&'a Pem, &'a str)>,
-    gateway_names: GatewayNames,
+    pub(super) own_gateways: OwnGateways,
 }
 
 impl<'a> Secrets<'a> {
@@ -36,7 +36,7 @@ impl<'a> Secrets<'a> {
             Some(((metadata.namespace.as_str(), metadata.name.as_str()), (&secret.pem, readers)))
         });
         let all = secrets.filter(|((namespace, name), _)| !is_of_control_plane(namespace, name)).collect();
-        Self { all, gateway_names: sources.gateway_names() }
+        Self { all, own_gateways: sources.own_gateways().clone() }
     }
 
     /// Returns a credential for each reader of a `credentialName` in an object of `namespace`. `own_accounts` are those
@@ -55,10 +55,14 @@ impl<'a> Secrets<'a> {
                  it, as with `kubectl create secret tls`"
             ));
         };
-        // The gateways in isthmus-system keep their keys under Istio's names too, because their pods still drain after the
-        // change.
-        let own = [GatewayNames::Isthmus, self.gateway_names].into_iter().flat_map(|names| {
-            own_accounts.iter().map(move |account| (names.namespace(), names.service_account(account), first))
+        let gateways = self.own_gateways.iter().filter(|gateway| own_accounts.contains(&gateway.role));
+        let own = gateways.flat_map(|gateway| {
+            // The gateway that it replaces has served the Secret of its own namespace, whatever other namespaces have.
+            let beside = found.iter().find(|(place, _)| gateway.has_helm_names && *place == gateway.namespace);
+            let pem = beside.map_or(first, |(_, (pem, _))| pem);
+            // The gateways in isthmus-system keep their keys under Istio's names too, because their pods still drain
+            // after the change.
+            [(gateway.namespace, gateway.service_account.as_str(), pem), (SYSTEM_NAMESPACE, gateway.role, first)]
         });
         let listed = found.iter().flat_map(|(place, (pem, readers))| {
             let accounts = readers.split(',').map(str::trim).filter(|name| !name.is_empty() && !name.contains('/'));

@@ -52,7 +52,8 @@ pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             servers.extend(https.server(located, entry, &mut hosts, output));
         }
     }
-    let selector = [("istio".into(), INGRESS_ACCOUNT.into())].into();
+    let mut selector = sources.own_gateways().ingress.labels.clone();
+    selector.retain(|label, _| label == "istio");
     let services =
         ServicesByNamespace::default().target_ports(sources, (SYSTEM_NAMESPACE, &selector), &[80, 443], |_, _| ());
     output.resources.push(Resource::Ingress(Box::new(Ingress {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::ingress::{GatewayNames, OWN_GATEWAYS, SHARED_NAMESPACES, ServicePorts, own_labels};
+use isthmus_core::model::ingress::{OwnGateway, OwnGateways, SHARED_NAMESPACES, ServicePorts};
 
 use super::super::{finding::Kind, shared_sources::SharedSources};
 use crate::resource::{
@@ -22,14 +22,19 @@ pub(super) fn may_overlap(one: &Labels, other: &Labels) -> bool {
     one.iter().all(|(label, value)| other.get(label).is_none_or(|other| other == value))
 }
 
-/// Returns the service accounts of the mesh's own gateways that a Gateway may select.
-pub(super) fn own_accounts(gateway: &GatewaySpec) -> Vec<&'static str> {
-    OWN_GATEWAYS.into_iter().filter(|account| may_overlap(&gateway.selector, &own_labels(account))).collect()
+/// Returns the roles of the mesh's own gateways that a Gateway may select.
+pub(super) fn own_accounts(gateway: &GatewaySpec, all: &OwnGateways) -> Vec<&'static str> {
+    all.iter().filter(|own| may_overlap(&gateway.selector, &own.labels)).map(|own| own.role).collect()
+}
+
+/// Returns the first of the mesh's own gateways that a selector may select.
+pub(super) fn own_gateway<'a>(selector: &Labels, all: &'a OwnGateways) -> Option<&'a OwnGateway> {
+    all.iter().find(|own| may_overlap(selector, &own.labels))
 }
 
 /// Returns the likely namespace of the proxies.
-pub(super) fn namespace<'a>(gateway: &GatewaySpec, own: &'a str, names: GatewayNames) -> &'a str {
-    if own_accounts(gateway).is_empty() { own } else { names.namespace() }
+pub(super) fn namespace<'a>(gateway: &GatewaySpec, own: &'a str, all: &OwnGateways) -> &'a str {
+    own_gateway(&gateway.selector, all).map_or(own, |selected| selected.namespace)
 }
 
 /// A Service with a selector.
@@ -43,8 +48,8 @@ struct Service<'a> {
 impl Service<'_> {
     /// Orders the Services of a namespace. The first with a port decides its target, so a Service that is added for clients
     /// inside the cluster does not move a public port.
-    fn rank(&self) -> (bool, bool) {
-        let is_builtin = self.name.strip_prefix("istio-").is_some_and(|gateway| OWN_GATEWAYS.contains(&gateway));
+    fn rank(&self, gateways: &OwnGateways) -> (bool, bool) {
+        let is_builtin = gateways.iter().any(|gateway| gateway.service == self.name);
         let is_public = matches!(self.spec.kind.as_deref(), Some("LoadBalancer" | "NodePort"));
         (!is_builtin, !is_public)
     }
@@ -80,7 +85,7 @@ impl<'a> ServicesByNamespace<'a> {
         mut report: impl FnMut(Kind, String),
     ) -> Vec<ServicePorts> {
         let mut all = vec![];
-        let mut has_proxies = OWN_GATEWAYS.iter().any(|account| may_overlap(selector, &own_labels(account)));
+        let mut has_proxies = own_gateway(selector, sources.own_gateways()).is_some();
         let own = Some(namespace).filter(|own| !SHARED_NAMESPACES.contains(own));
         for namespace in SHARED_NAMESPACES.into_iter().chain(own) {
             let services = self.0.entry(namespace).or_insert_with(|| services_in(sources, namespace));
@@ -105,8 +110,9 @@ impl<'a> ServicesByNamespace<'a> {
             }
         }
         if !has_proxies {
-            let reason = "no Service of a gateway has these labels; the mesh's own ingress has istio: ingressgateway";
-            report(Kind::NoEndpoints, reason.into());
+            let label = sources.own_gateways().ingress.labels.get("istio").map_or("", String::as_str);
+            let reason = format!("no Service of a gateway has these labels; the mesh's own ingress has istio: {label}");
+            report(Kind::NoEndpoints, reason);
         }
         remove_unchanged_ports(&mut all);
         all
@@ -147,6 +153,6 @@ fn services_in<'a>(sources: &SharedSources<'a>, namespace: &str) -> Vec<Service<
         _ => None,
     });
     let mut services: Vec<_> = selecting.collect();
-    services.sort_by_key(Service::rank);
+    services.sort_by_key(|service| service.rank(sources.own_gateways()));
     services
 }

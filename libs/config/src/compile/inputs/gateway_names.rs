@@ -4,19 +4,21 @@
 use std::collections::BTreeMap;
 
 use isthmus_core::{
-    model::ingress::{EGRESS_ACCOUNT, GatewayNames, INGRESS_ACCOUNT, ISTIO_NAMES_VALUE, OWN_GATEWAYS, own_labels},
-    name::ServiceName,
+    model::ingress::{
+        EGRESS_ACCOUNT, GatewayNames, INGRESS_ACCOUNT, INGRESS_NAMES_VALUE, ISTIO_NAMES_VALUE, OwnGateway, OwnGateways,
+    },
+    name::{SYSTEM_NAMESPACE, ServiceName},
     policy_attribute::Attribute,
 };
 
-use super::workloads::{Workloads, selects};
+use super::workloads::Workloads;
 use crate::resource::istio::authorization_policy::AuthorizationPolicySpec;
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
 /// Further identities that Istio's gateways usually have, each with the mesh's gateway that takes its place. Istio's Helm
 /// chart names the service account after its release.
-const OTHER_IDENTITIES: [(&str, Caller); 8] = [
+const OTHER_IDENTITIES: [(&str, Caller<'static>); 8] = [
     (INGRESS_ACCOUNT, Caller { namespace: "istio-system", account: "istio-ingressgateway" }),
     (INGRESS_ACCOUNT, Caller { namespace: "istio-ingress", account: "istio-ingress" }),
     (INGRESS_ACCOUNT, Caller { namespace: "istio-ingress", account: "istio-ingressgateway" }),
@@ -27,16 +29,17 @@ const OTHER_IDENTITIES: [(&str, Caller); 8] = [
     (EGRESS_ACCOUNT, Caller { namespace: "istio-egress", account: "istio-egressgateway-service-account" }),
 ];
 
-/// Says where the gateways are, and how to give them the other names.
-pub(crate) fn remedy(names: GatewayNames) -> String {
-    let namespace = names.namespace();
-    match names {
-        GatewayNames::Isthmus => format!(
+/// Says where a gateway is, and which value decides that.
+pub(crate) fn remedy(gateway: &OwnGateway) -> String {
+    let namespace = gateway.namespace;
+    if gateway.has_helm_names {
+        format!("with {INGRESS_NAMES_VALUE}, the mesh's own ingress runs in {namespace}")
+    } else if namespace == SYSTEM_NAMESPACE {
+        format!(
             "the mesh's own gateways run in {namespace}; set {ISTIO_NAMES_VALUE}=true to run them under Istio's names"
-        ),
-        GatewayNames::Istio => {
-            format!("with {ISTIO_NAMES_VALUE}, the mesh's own gateways run in {namespace} under Istio's names")
-        }
+        )
+    } else {
+        format!("with {ISTIO_NAMES_VALUE}, the mesh's own gateways run in {namespace} under Istio's names")
     }
 }
 
@@ -50,31 +53,34 @@ pub(crate) fn missing_service_hint(service: &ServiceName) -> String {
     hint(GatewayNames::Istio).or_else(|| hint(GatewayNames::Isthmus)).unwrap_or_default()
 }
 
-/// Returns true if a selector asks for the labels of one of the gateways.
-pub(crate) fn selects_gateway(selector: &Labels) -> bool {
-    !selector.is_empty() && OWN_GATEWAYS.iter().any(|gateway| selects(selector, &own_labels(gateway)))
-}
-
 /// Returns the field and the reason for each list of a policy in `namespace` that names a gateway by names that are not in
 /// use. A policy that also has the gateway's present name is right in either case.
 pub(crate) fn misnamed_callers(
     spec: &AuthorizationPolicySpec,
     namespace: &str,
-    names: GatewayNames,
+    gateways: &OwnGateways,
     workloads: &Workloads,
 ) -> Vec<(String, String)> {
     let mut found = BTreeMap::new();
-    let fields = |caller: Caller| fields_naming(spec, namespace, caller);
-    for gateway in OWN_GATEWAYS {
-        let present = Caller::new(names, gateway);
+    let fields = |caller: Caller<'_>| fields_naming(spec, namespace, caller);
+    for gateway in gateways.iter() {
+        let present = Caller { namespace: gateway.namespace, account: &gateway.service_account };
         if !fields(present).is_empty() {
             continue;
         }
         let mismatch = || format!("it does not match the service account {} in {}", present.account, present.namespace);
-        for field in fields(Caller::new(names.other(), gateway)) {
-            found.entry(field).or_insert_with(|| format!("{}: {}", mismatch(), remedy(names)));
+        for field in fields(Caller::new(gateway.unused_names(), gateway.role)) {
+            found.entry(field).or_insert_with(|| format!("{}: {}", mismatch(), remedy(gateway)));
         }
-        for (_, caller) in OTHER_IDENTITIES.into_iter().filter(|(successor, _)| *successor == gateway) {
+        let advice = if gateway.role == INGRESS_ACCOUNT {
+            format!("name that account, or set {INGRESS_NAMES_VALUE}")
+        } else {
+            "name that account".to_owned()
+        };
+        let of_istioctl =
+            gateway.has_helm_names.then(|| (gateway.role, Caller::new(GatewayNames::Istio, gateway.role)));
+        let others = OTHER_IDENTITIES.into_iter().chain(of_istioctl);
+        for (_, caller) in others.filter(|(successor, _)| *successor == gateway.role) {
             let misnamed = fields(caller);
             if misnamed.is_empty() || caller.may_run(workloads) {
                 continue;
@@ -82,7 +88,7 @@ pub(crate) fn misnamed_callers(
             for field in misnamed {
                 found.entry(field).or_insert_with(|| {
                     format!(
-                        "{}, which the mesh's own gateway has; name that account, because {ISTIO_NAMES_VALUE} gives \
+                        "{}, which the mesh's own gateway has; {advice}, because {ISTIO_NAMES_VALUE} gives \
                          only the names of `istioctl install`",
                         mismatch()
                     )
@@ -95,17 +101,19 @@ pub(crate) fn misnamed_callers(
 
 /// Returns true if the result of [`misnamed_callers`] may depend on the workloads in the namespaces of gateways.
 pub(crate) fn names_other_identity(spec: &AuthorizationPolicySpec, namespace: &str) -> bool {
-    OTHER_IDENTITIES.iter().any(|(_, caller)| !fields_naming(spec, namespace, *caller).is_empty())
+    let of_istioctl = Caller::new(GatewayNames::Istio, INGRESS_ACCOUNT);
+    let mut callers = OTHER_IDENTITIES.into_iter().map(|(_, caller)| caller).chain([of_istioctl]);
+    callers.any(|caller| !fields_naming(spec, namespace, caller).is_empty())
 }
 
 /// The identity of a gateway, without its trust domain.
 #[derive(Clone, Copy)]
-struct Caller {
-    namespace: &'static str,
-    account: &'static str,
+struct Caller<'a> {
+    namespace: &'a str,
+    account: &'a str,
 }
 
-impl Caller {
+impl Caller<'_> {
     fn new(names: GatewayNames, gateway: &str) -> Self {
         Self { namespace: names.namespace(), account: names.service_account(gateway) }
     }
@@ -145,7 +153,7 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
 }
 
 /// Returns the path of the first value of each list that names a caller.
-fn fields_naming(spec: &AuthorizationPolicySpec, namespace: &str, caller: Caller) -> Vec<String> {
+fn fields_naming(spec: &AuthorizationPolicySpec, namespace: &str, caller: Caller<'_>) -> Vec<String> {
     let mut fields = vec![];
     for (path, pair) in spec.pairs() {
         for (name, values) in pair.lists {

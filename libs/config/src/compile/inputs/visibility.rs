@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_core::{
-    model::ingress::{GatewayNames, SHARED_NAMESPACES},
+    model::ingress::{OwnGateways, SHARED_NAMESPACES},
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
 
@@ -27,9 +27,10 @@ impl Visibility {
     }
 
     /// Returns the visibility of a service without the annotation, by the default of the mesh configuration.
-    pub(crate) fn by_default(service: &ServiceName, export_to: &[String], gateways: GatewayNames) -> Self {
+    pub(crate) fn by_default(service: &ServiceName, export_to: &[String], gateways: &OwnGateways) -> Self {
         // The mesh's own egress gateway exists for callers in other namespaces, and the chart cannot annotate its Service.
-        let is_egress_gateway = service.namespace() == gateways.namespace() && service.name() == "istio-egressgateway";
+        let is_egress_gateway =
+            service.namespace() == gateways.egress.namespace && service.name() == gateways.egress.service;
         if export_to.is_empty() || is_egress_gateway {
             return Self::default();
         }
@@ -38,7 +39,7 @@ impl Visibility {
     }
 
     /// Reads the annotation of the Service among the objects for a service. `None`: there is no annotation.
-    pub(crate) fn of_service(objects: &[Located], gateways: GatewayNames, findings: &mut Vec<Finding>) -> Option<Self> {
+    pub(crate) fn of_service(objects: &[Located], gateways: &OwnGateways, findings: &mut Vec<Finding>) -> Option<Self> {
         let service = objects.iter().find(|located| matches!(located.object.body, Body::Service(_)))?;
         let written = service.object.metadata.annotations.get(EXPORT_TO_ANNOTATION).map_or("", String::as_str);
         let entries: BTreeSet<_> = written.split(',').map(str::trim).filter(|entry| !entry.is_empty()).collect();
@@ -50,7 +51,8 @@ impl Visibility {
             return Some(Self::default());
         }
         let mut report = |kind, reason: String| {
-            findings.push(service.finding(kind, format!("metadata.annotations[{EXPORT_TO_ANNOTATION}]"), reason));
+            let field = format!("metadata.annotations[{EXPORT_TO_ANNOTATION}]");
+            findings.push(service.finding(kind, field, reason));
         };
         if objects.iter().any(|located| matches!(located.object.body, Body::ServiceExport(_))) {
             let reason = "it hides the Service only in this cluster, and a ServiceExport offers it to others; annotate \
@@ -75,12 +77,13 @@ impl Visibility {
         Some(Self::of_names(valid.into_iter().take(MAX_NAMESPACES), gateways))
     }
 
-    fn of_names<'a>(names: impl Iterator<Item = &'a str>, gateways: GatewayNames) -> Self {
+    fn of_names<'a>(names: impl Iterator<Item = &'a str>, gateways: &OwnGateways) -> Self {
         let mut namespaces: BTreeSet<_> = names.map(String::from).collect();
         // Whoever names a namespace for gateways means the mesh's own gateways too. After a change to Istio's names,
         // their earlier pods still drain in `isthmus-system`.
         if SHARED_NAMESPACES.iter().any(|shared| namespaces.contains(*shared)) {
-            namespaces.extend([SYSTEM_NAMESPACE, gateways.namespace()].map(String::from));
+            namespaces
+                .extend([SYSTEM_NAMESPACE, gateways.ingress.namespace, gateways.egress.namespace].map(String::from));
         }
         Self(Some(namespaces))
     }

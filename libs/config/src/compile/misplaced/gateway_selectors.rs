@@ -1,10 +1,12 @@
 //! Reports selectors that look for one of the mesh's own gateways in the namespace of its other names.
 
+use isthmus_core::model::ingress::OwnGateway;
+
 use crate::{
     compile::{
         finding::Kind,
         inputs::{
-            gateway_names::{Labels, remedy, selects_gateway},
+            gateway_names::{Labels, remedy},
             located::Located,
             root_namespaces::RootNamespaces,
         },
@@ -16,8 +18,14 @@ use crate::{
 /// Reports the objects that select a gateway in the namespace where it does not run. Security policies have a check of
 /// their own.
 pub(crate) fn report_selectors(sources: &SharedSources<'_>, output: &mut SharedOutput) {
-    let names = sources.gateway_names();
-    let namespace = names.other().namespace();
+    for gateway in sources.own_gateways().iter() {
+        report_for(gateway, sources, output);
+    }
+}
+
+fn report_for(gateway: &OwnGateway, sources: &SharedSources<'_>, output: &mut SharedOutput) {
+    let namespace = gateway.unused_names().namespace();
+    let selects_gateway = |selector: &Labels| sources.own_gateways().selected_by(selector) == Some(gateway);
     let is_root = RootNamespaces::new(sources.mesh_config()).contains(namespace);
     let of_services = sources.services_in(namespace).flat_map(|one| sources.objects_of(&one.service.name));
     let services = of_services.filter(|located| matches!(located.object.body, Body::Service(_)));
@@ -27,7 +35,7 @@ pub(crate) fn report_selectors(sources: &SharedSources<'_>, output: &mut SharedO
         };
         // A gateway of the user's own may run there.
         if sources.workloads_with(namespace, selector).next().is_none() {
-            let reason = format!("{namespace} has no such gateway; {}", remedy(names));
+            let reason = format!("{namespace} has no such gateway; {}", remedy(gateway));
             output.findings.push(located.finding(Kind::NoEndpoints, field, reason));
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::model::{
-    ingress::{GatewayNames, SHARED_NAMESPACES},
+    ingress::{INGRESS_NAMES_VALUE, IngressNamespace, OwnGateways, SHARED_NAMESPACES},
     security::Target,
 };
 
@@ -33,7 +33,7 @@ pub(super) struct Coverage {
     /// The positions of the policies that name a gateway which users may run themselves.
     naming_gateways: BTreeSet<usize>,
     /// The names of the mesh's own gateways that the findings assume.
-    gateway_names: GatewayNames,
+    gateways: Option<OwnGateways>,
     has_workloads: bool,
 }
 
@@ -45,7 +45,7 @@ impl Coverage {
         policies: &[Resolved],
         workloads: &Workloads,
         changes: &WorkloadChanges,
-        gateway_names: GatewayNames,
+        gateways: &OwnGateways,
     ) {
         let has_workloads = namespaces(scope, workloads).next().is_some();
         let is_new = self.by_policy.len() != policies.len();
@@ -56,21 +56,24 @@ impl Coverage {
         // A policy of any namespace may name a gateway as its caller.
         let has_new_gateways =
             !self.naming_gateways.is_empty() && SHARED_NAMESPACES.iter().any(|namespace| changes.is_any_in(namespace));
-        let are_all_outdated = is_new || self.gateway_names != gateway_names || self.has_workloads != has_workloads;
+        let has_new_names = self.gateways.as_ref() != Some(gateways);
+        let are_all_outdated = is_new || has_new_names || self.has_workloads != has_workloads;
         if !are_all_outdated && !has_new_gateways && !changes.any(scope, |_| true) {
             return;
         }
-        self.gateway_names = gateway_names;
+        if has_new_names {
+            self.gateways = Some(gateways.clone());
+        }
         self.has_workloads = has_workloads;
         self.by_policy.resize(policies.len(), vec![]);
         let namespaces: Vec<_> = namespaces(scope, workloads).collect();
         for (position, (policy, findings)) in policies.iter().zip(&mut self.by_policy).enumerate() {
             let has_new_callers = has_new_gateways && self.naming_gateways.contains(&position);
             if are_all_outdated || has_new_callers || changes.any(scope, |workload| policy.selects(workload)) {
-                *findings = misnamed_gateways(policy, gateway_names, workloads);
+                *findings = misnamed_gateways(policy, gateways, workloads);
                 findings.extend(older_sidecars(policy, &namespaces));
                 let problem =
-                    selector(policy).and_then(|target| selector_problem(scope, target, &namespaces, gateway_names));
+                    selector(policy).and_then(|target| selector_problem(scope, target, &namespaces, gateways));
                 findings.extend(problem.map(|(kind, reason)| policy.located.finding(kind, FIELD, reason)));
             }
         }
@@ -121,9 +124,13 @@ fn names_gateway(Resolved { located, .. }: &Resolved) -> bool {
     gateway_names::names_other_identity(spec, located.namespace())
 }
 
-fn misnamed_gateways(Resolved { located, .. }: &Resolved, names: GatewayNames, workloads: &Workloads) -> Vec<Finding> {
+fn misnamed_gateways(
+    Resolved { located, .. }: &Resolved,
+    gateways: &OwnGateways,
+    workloads: &Workloads,
+) -> Vec<Finding> {
     let Body::Security(SecuritySpec::Authorization(spec)) = &located.object.body else { return vec![] };
-    let faults = gateway_names::misnamed_callers(spec, located.namespace(), names, workloads).into_iter();
+    let faults = gateway_names::misnamed_callers(spec, located.namespace(), gateways, workloads).into_iter();
     faults.map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)).collect()
 }
 
@@ -144,18 +151,20 @@ fn selector_problem(
     scope: Option<&str>,
     target: &Target,
     namespaces: &[&NamespaceWorkloads],
-    names: GatewayNames,
+    gateways: &OwnGateways,
 ) -> Option<(Kind, String)> {
     let selected = || namespaces.iter().flat_map(|namespace| namespace.select(&target.labels));
     if selected().any(|workload| !workload.is_outside_mesh()) {
         return None;
     }
-    if gateway_names::selects_gateway(&target.labels) {
-        let home = names.namespace();
+    if let Some(gateway) = gateways.selected_by(&target.labels) {
+        let home = gateway.namespace;
         let namespace = scope.filter(|namespace| *namespace != home)?;
         let mut reason = format!("{namespace} has no such gateway; for the mesh's own, move it to {home}");
-        if namespace == names.other().namespace() {
-            reason = format!("{reason}, because {}", gateway_names::remedy(names));
+        if namespace == gateway.unused_names().namespace() {
+            reason = format!("{reason}, because {}", gateways::remedy(gateway));
+        } else if namespace == IngressNamespace::IstioIngress.as_str() {
+            reason = format!("{reason}, or set {INGRESS_NAMES_VALUE}");
         }
         return Some((Kind::NoEndpoints, reason));
     }

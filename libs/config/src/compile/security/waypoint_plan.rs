@@ -9,7 +9,7 @@ use std::{
 use isthmus_core::{
     mcs::PortProtocol,
     model::{
-        ingress::{GatewayNames, INGRESS_ACCOUNT, OWN_GATEWAYS},
+        ingress::{INGRESS_ACCOUNT, OwnGateways},
         security::waypoint::has_reserved_label,
     },
     name::{SYSTEM_NAMESPACE, ServiceName},
@@ -187,10 +187,10 @@ pub(super) fn unprotected(namespace: &str, plan: &[Bound], lookup: &Lookup<'_>) 
 }
 
 /// Returns the service accounts of the gateways that the mesh runs. In Istio, their calls pass no waypoint.
-pub(super) fn ingresses(statuses: &Statuses, names: GatewayNames) -> Accounts {
+pub(super) fn ingresses(statuses: &Statuses, own: &OwnGateways) -> Accounts {
     let mut accounts = Accounts::from([(SYSTEM_NAMESPACE.to_owned(), INGRESS_ACCOUNT.to_owned())]);
-    for gateway in OWN_GATEWAYS {
-        accounts.insert((names.namespace().to_owned(), names.service_account(gateway).to_owned()));
+    for gateway in own.iter() {
+        accounts.insert((gateway.namespace.to_owned(), gateway.service_account.clone()));
     }
     for (key, status) in statuses {
         if let (Status::Gateway(gateway), Some(namespace)) = (status, key.split('/').nth(1)) {

@@ -10,6 +10,8 @@ use crate::compile::support::{Cluster, DETAILS, finding_fields, workload};
 
 const ISTIO_NAMES: &str =
     "{apiVersion: install.istio.io/v1alpha1, kind: IstioOperator, spec: {meshConfig: {istioGatewayNames: true}}}";
+const HELM_NAMES: &str = "{apiVersion: install.istio.io/v1alpha1, kind: IstioOperator, \
+    spec: {meshConfig: {ingressNames: {name: istio-ingress}}}}";
 const SELECTOR: &str = "{istio: ingressgateway}";
 
 pub fn object(kind: &str, name: &str, spec: &str) -> String {
@@ -122,6 +124,24 @@ fn istios_service_account_gets_keys_only_under_istios_names() {
     };
     assert_eq!(readers(compile(&[&secret, &gateway])), [""; 0]);
     assert_eq!(readers(compile(&[&secret, &gateway, ISTIO_NAMES])), ["istio-ingressgateway-service-account"]);
+    for (selector, expected) in [("{istio: ingress}", true), (SELECTOR, false)] {
+        let compiled = compile(&[&secret, &gateway.replace(SELECTOR, selector), HELM_NAMES]);
+        let has_key = compiled.resources.keys().any(|key| key.starts_with("credential/istio-ingress/istio-ingress/"));
+        assert_eq!(has_key, expected, "{selector}");
+    }
+}
+
+#[test]
+fn the_objects_for_a_gateway_of_istios_chart_stay_where_they_are() {
+    let server = "{port: {number: 80, protocol: HTTP}, hosts: ['*']}";
+    for text in [
+        policy("{from: [{source: {principals: [cluster.local/ns/istio-ingress/sa/istio-ingress]}}]}"),
+        object("Telemetry", "istio-ingress/a", "selector: {matchLabels: {app: istio-ingress}}"),
+        object("Gateway", "bookinfo/a", &format!("selector: {{istio: ingress}}, servers: [{server}]")),
+    ] {
+        assert_eq!(compile(&[&text]).findings.len(), 1, "{text}");
+        assert_eq!(compile(&[&text, HELM_NAMES]).findings, [], "{text}");
+    }
 }
 
 #[test]

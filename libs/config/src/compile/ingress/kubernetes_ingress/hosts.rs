@@ -194,7 +194,7 @@ impl Compiler<'_, '_> {
             },
         };
         let to = WeightedDestination { port, ..WeightedDestination::new(name) };
-        let hidden = self.sources.why_hidden(&to.service, self.sources.gateway_names().namespace());
+        let hidden = self.sources.why_hidden(&to.service, self.sources.own_gateways().ingress.namespace);
         let problem = self.sources.check_destination(&to).err().or(missing);
         let problem = problem.or(hidden.map(|reason| (Kind::NoService, reason)));
         (Some(to), problem)
