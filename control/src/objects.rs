@@ -36,7 +36,7 @@ pub fn parse_changed(file: &str, text: &str, previous: (&str, &Objects)) -> Resu
 /// Returns a finding with the line of its field.
 #[must_use]
 pub fn diagnostic_from_finding(finding: &finding::Finding, files: &Files) -> Diagnostic {
-    let finding::Finding { file, position, line, field, kind, reason } = finding.clone();
+    let finding::Finding { file, position, line, field, kind, reason, .. } = finding.clone();
     let line = position.and_then(|position| files.get(&file)?.line_of(position, &field)).unwrap_or(line);
     Diagnostic { file, line, field, kind, reason }
 }

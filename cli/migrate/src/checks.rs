@@ -3,9 +3,10 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`installation`] | Istio's revisions, its injector and its `meshConfig` |
-//! | [`configuration`], [`reach`] | the objects that the mesh refuses or reads differently, and whom they affect |
+//! | [`configuration`], [`loss`], [`reach`] | the objects that the mesh refuses or reads differently, and whom they affect |
 //! | [`security`], [`waypoints`] | the policies that decide differently after a move |
 //! | [`workloads`] | what the injector says of each workload, and what its restart costs |
+//! | [`gateways`] | how Istio's gateways are replaced |
 //! | [`environment`] | Pod Security, quotas and NetworkPolicies |
 //! | [`monitoring`] | uses of Envoy's metrics and of the container `istio-proxy` |
 //! | [`clusters`] | services that Istio merges over several clusters |
@@ -13,7 +14,9 @@
 mod clusters;
 mod configuration;
 mod environment;
+mod gateways;
 mod installation;
+mod loss;
 mod monitoring;
 mod reach;
 mod security;
@@ -35,6 +38,7 @@ pub fn findings<'a>(mesh: &Mesh<'a>, endpoints: &Endpoints<'a>) -> Result<Vec<Fi
     findings.extend(security::findings(mesh));
     findings.extend(waypoints::findings(mesh));
     findings.extend(workloads::findings(mesh));
+    findings.extend(gateways::findings(mesh));
     findings.extend(environment::findings(mesh));
     findings.extend(monitoring::findings(mesh));
     findings.extend(clusters::findings(mesh, endpoints));

@@ -1,5 +1,6 @@
 //! Plants one case of each finding in a small cluster, and reads the report as a user of `-o json` does.
 
+mod advice;
 mod clusters;
 mod configuration;
 mod ending;

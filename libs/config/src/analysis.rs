@@ -164,7 +164,8 @@ impl Contents {
             return Some(Message::of_error(ObjectError { file, line, field, reason }, code, String::new()));
         };
         let code = Code::of_finding(kind, &document.kind, &field);
-        message(&file, document, (self.level(finding, document), code), (field, reason))
+        let message = message(&file, document, (self.level(finding, document), code), (field, reason))?;
+        Some(Message { is_advice: finding.is_advice, ..message })
     }
 
     /// A missing object is an error only if the files have others of its kind. Otherwise it is probably kept elsewhere.
@@ -255,6 +256,7 @@ fn message(file: &str, document: &Document, class: (Level, Code), fault: (String
         code,
         object: title(document),
         reason,
+        is_advice: false,
     })
 }
 
@@ -274,6 +276,7 @@ fn ignored_keys(file: &str, document: &Document) -> Vec<Message> {
         code,
         object: title(document),
         reason,
+        is_advice: false,
     };
     document.ignored_keys.iter().filter(|_| !is_suppressed(document, code)).cloned().map(warning).collect()
 }

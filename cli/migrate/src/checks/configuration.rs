@@ -5,9 +5,10 @@ use isthmus_config::{
     analysis::{InputFile, Level, Message, analyze},
     resource::{config_map, istio::security},
 };
+use isthmus_core::model::ingress::ISTIO_NAMES_VALUE;
 use serde_json::Value;
 
-use super::reach;
+use super::{loss::is_loss, reach};
 use crate::{
     finding::Finding,
     mesh::Mesh,
@@ -18,8 +19,6 @@ use crate::{
 /// The codes of messages that say nothing about a move. Istio has the same unreachable rules, Secrets are not read, and
 /// ambient namespaces have a finding of their own.
 const IRRELEVANT: [&str; 4] = ["UnreachableRule", "IneffectiveMatch", "SecretNotFound", "Ambient"];
-/// The codes of messages about objects, or parts of objects, that the mesh refuses.
-const REFUSALS: [&str; 5] = ["Invalid", "UnsupportedKind", "Unreadable", "ProviderNotFound", "NotEnforced"];
 
 /// # Errors
 /// Fails if the objects cannot be compiled at all.
@@ -36,6 +35,7 @@ pub fn findings(mesh: &Mesh<'_>) -> Result<Vec<Finding>> {
             continue;
         }
         match message.file.parse().ok().and_then(|index: usize| objects.get(index)) {
+            Some(object) if is_only_true_of_files(&message, object) => {}
             Some(object) => findings.push(of_object(&message, object, mesh)),
             // The message is about the `meshConfig`, which has no object of its own.
             None => findings.push(finding(&message, message.level, mesh.istio.config_map).in_all_namespaces()),
@@ -64,6 +64,13 @@ fn as_file(index: usize, object: &Value) -> InputFile {
     InputFile { name: index.to_string(), text: Ok(object.to_string()), is_found: false }
 }
 
+/// Returns true for the message that all Gateways share one ingress. On Kubernetes each has proxies of its own.
+fn is_only_true_of_files(message: &Message, object: &Value) -> bool {
+    security::KINDS.contains(&kind_of(object))
+        && message.code.name == "Unsupported"
+        && message.field.starts_with("spec.targetRef")
+}
+
 fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     let code = message.code.name;
     let kind = kind_of(object);
@@ -71,12 +78,13 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     if kind == "VirtualService" && code == "Unsupported" && message.field == "spec.exportTo" {
         return reach::of_export(Finding { code: "RouteScope", ..finding(message, Level::Error, object) }, object);
     }
-    // A security policy that loses any part may allow more than in Istio.
-    let is_weakened = security::KINDS.contains(&kind) && code == "Unsupported";
-    let is_refused = message.level == Level::Error && REFUSALS.contains(&code);
-    if !is_weakened && !is_refused {
-        // A reference that leads nowhere does so in Istio too, so the move makes nothing worse.
-        return reach::of_selector(finding(message, message.level.min(Level::Warning), object), object, mesh);
+    if !is_loss(message, object, mesh) {
+        let mut warning = finding(message, message.level.min(Level::Warning), object);
+        if message.reason.contains(ISTIO_NAMES_VALUE) {
+            warning =
+                warning.remedy("change nothing while Istio's gateway runs; do this when you replace that gateway");
+        }
+        return reach::of_selector(warning, object, mesh);
     }
     let remedy = "change or remove the object, or leave the namespaces that need it with Istio";
     let error = finding(message, Level::Error, object).remedy(remedy);
@@ -84,6 +92,8 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
         reach::of_destination_rule(error, object, mesh)
     } else if reach::is_applied_by_callers(object) {
         reach::of_export(error, object)
+    } else if reach::is_applied_by_gateways(object) {
+        reach::of_gateways(error, mesh)
     } else {
         reach::of_selector(error, object, mesh)
     }

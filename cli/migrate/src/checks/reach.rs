@@ -7,7 +7,7 @@ use crate::{
     calls::{ServiceKey, destinations_of},
     finding::Finding,
     mesh::{Mesh, Namespace},
-    objects::{kind_of, label, namespace_of},
+    objects::{group_of, kind_of, label, namespace_of},
     workload::Mode,
 };
 
@@ -56,6 +56,22 @@ pub fn is_applied_by_callers(object: &Value) -> bool {
         "ServiceEntry" => true,
         _ => false,
     }
+}
+
+/// Returns true for an object that only Istio's gateways apply. They go on doing so after its namespace has moved.
+pub fn is_applied_by_gateways(object: &Value) -> bool {
+    match kind_of(object) {
+        "VirtualService" => !is_applied_by_callers(object),
+        "Gateway" => group_of(object) == "networking.istio.io",
+        kind => kind == "Ingress",
+    }
+}
+
+/// Moves a finding to the namespaces that have gateways. If there are none, it stays with its object.
+pub fn of_gateways(finding: Finding, mesh: &Mesh<'_>) -> Finding {
+    let with_gateways = mesh.namespaces.iter().filter(|(_, namespace)| namespace.has(Mode::Gateway));
+    let names: Vec<_> = with_gateways.map(|(name, _)| *name).collect();
+    if names.is_empty() { finding } else { finding.in_namespaces(names) }
 }
 
 /// Extends a finding to the namespaces to which its object is exported.

@@ -39,7 +39,6 @@ pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
             findings.extend(restart(workload));
             findings.extend(selected_by_mode(workload));
         }
-        findings.extend(namespace.in_mode(Mode::Gateway).map(gateway));
         findings.extend(partly_injected(namespace, mesh));
         findings.extend(ambient(namespace));
     }
@@ -69,7 +68,8 @@ fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Vec<Finding> {
             Err(error) => error.to_string(),
         },
     };
-    vec![finding(Level::Error, format!("its pods would get no sidecar: {refusal}"))]
+    let remedy = "change the template of its pods, or leave its namespace with Istio";
+    vec![finding(Level::Error, format!("its pods would get no sidecar: {refusal}")).remedy(remedy)]
 }
 
 /// Returns true if a warning of the injector is about a key for which the check of the configuration names the consequence.
@@ -156,16 +156,6 @@ fn selected_by_mode(workload: &Workload<'_>) -> Option<Finding> {
         let remedy = "create the workload again without that label in its selector";
         Finding::new(Level::Error, "Injection", workload.object, reason).remedy(remedy)
     })
-}
-
-fn gateway(workload: &Workload<'_>) -> Finding {
-    let reason = "it is a gateway of Istio, which serves its clients until they use another address";
-    let mut remedy =
-        "keep it until the applications have moved, and then set ingress.enabled or egress.enabled".to_owned();
-    if workload.is_injected_gateway() {
-        remedy.push_str(", or let it keep its address with `migrate move --gateways`");
-    }
-    Finding::new(Level::Info, "Gateway", workload.object, reason).remedy(remedy)
 }
 
 /// Reports a namespace in which only the workloads with Istio's label have a sidecar.

@@ -58,7 +58,14 @@ fn a_refused_route_blocks_its_callers_and_one_that_leads_nowhere_only_warns() {
 fn an_authorizer_is_found_among_istios_providers() {
     let spec = json!({ "action": "CUSTOM", "provider": { "name": "opa" }, "rules": [{}] });
     let mut cluster = Cluster::with([policy("AuthorizationPolicy", "shop/opa", spec)]);
-    assert_eq!(cluster.findings(), ["error ProviderNotFound AuthorizationPolicy shop/opa: shop"]);
+    assert_eq!(
+        cluster.findings(),
+        ["warning ProviderNotFound AuthorizationPolicy shop/opa: shop"],
+        "Istio lacks it too"
+    );
+    let refused = json!({ "name": "opa", "envoyExtAuthzGrpc": { "ofALaterIstio": true } });
+    cluster.set_mesh_config(json!({ "extensionProviders": [refused] }));
+    assert_eq!(cluster.findings()[0], "error ProviderNotFound AuthorizationPolicy shop/opa: shop");
     let authorizer = json!({ "service": "ledger.billing.svc.cluster.local", "port": 8080 });
     cluster.set_mesh_config(json!({ "extensionProviders": [{ "name": "opa", "envoyExtAuthzGrpc": authorizer }] }));
     assert_eq!(cluster.findings(), [""; 0]);

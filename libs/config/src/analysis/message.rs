@@ -127,11 +127,14 @@ pub struct Message {
     pub object: String,
     /// What is wrong, and what to do.
     pub reason: String,
+    /// True if its finding [is advice](crate::compile::Finding::is_advice).
+    #[serde(skip)]
+    pub is_advice: bool,
 }
 
 impl Message {
     pub(super) fn of_error(ObjectError { file, line, field, reason }: ObjectError, code: Code, object: String) -> Self {
-        Self { file, line, field, level: Level::Error, code, object, reason }
+        Self { file, line, field, level: Level::Error, code, object, reason, is_advice: false }
     }
 
     /// Returns true if it is about a refused EnvoyFilter with an authorizer, in whose place proxies deny requests.

@@ -62,7 +62,7 @@ fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
     let finding = |lost: &super::routing::rules::LostHost| {
         let count = by_object.get(&(lost.finding.file.as_str(), lost.finding.position)).copied().unwrap_or_default();
         let kind = if count >= lost.hosts { Kind::Conflicted } else { Kind::Invalid };
-        Finding { kind, ..lost.finding.clone() }
+        Finding { kind, is_advice: true, ..lost.finding.clone() }
     };
     lost().map(finding).collect()
 }
@@ -81,7 +81,15 @@ pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, inde
             "{name} {NO_ADDRESS}: other services have all {count}. Remove services; the \
              address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
         );
-        Finding { file, position, line: 0, field: "metadata.name".into(), kind: Kind::Invalid, reason }
+        Finding {
+            file,
+            position,
+            line: 0,
+            field: "metadata.name".into(),
+            kind: Kind::Invalid,
+            reason,
+            is_advice: false,
+        }
     };
     let without = index.without_address.iter().filter_map(|name| services.get_key_value(name));
     without.take(MAX_MISSING_ADDRESSES).map(|(name, service)| finding(name, service)).collect()

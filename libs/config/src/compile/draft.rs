@@ -149,7 +149,7 @@ fn parse_capacity(located: &Located, findings: &mut Vec<Finding>) -> Option<f64>
     if number.is_none() {
         let field = format!("metadata.annotations[{}]", kubernetes::CAPACITY_ANNOTATION);
         let reason = format!("{written:?} is not a positive number of requests a second; the annotation is ignored");
-        findings.push(located.finding(Kind::Invalid, field, reason));
+        findings.push(located.finding(Kind::Invalid, field, reason).advice());
     }
     number
 }

@@ -101,4 +101,17 @@ pub struct Finding {
     pub kind: Kind,
     /// What is wrong, and what would be valid.
     pub reason: String,
+    /// True if it reports no loss against Istio: a workload that moves from there is treated as before.
+    pub is_advice: bool,
+}
+
+impl Finding {
+    /// Marks it as advice, which blocks no migration.
+    pub(crate) fn advice(self) -> Self {
+        self.advice_if(true)
+    }
+
+    pub(crate) fn advice_if(self, is_advice: bool) -> Self {
+        Self { is_advice, ..self }
+    }
 }

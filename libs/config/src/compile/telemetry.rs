@@ -70,7 +70,11 @@ pub(super) fn compile(
         for (located, spec) in entries.chunk_by(|(a, _), (b, _)| std::ptr::eq(*a, *b)).filter_map(<[_]>::first) {
             let problems = provider_problems(config, spec).into_iter();
             let problems = problems.chain(missing_tracer(config, spec, [root, general]));
-            findings.extend(problems.map(|(field, reason)| located.finding(Kind::Invalid, field, reason)));
+            for (field, reason) in problems {
+                // Istio may have a provider that is missing here.
+                let is_advice = !field.ends_with(".providers");
+                findings.push(located.finding(Kind::Invalid, field, reason).advice_if(is_advice));
+            }
         }
         let selective = entries.iter().map(|(_, spec)| &**spec).filter(|spec| !is_general(spec)).cloned().collect();
         resources.push(Telemetry {

@@ -17,5 +17,7 @@ pub(crate) fn report_unused(sources: &SharedSources<'_>, output: &mut SharedOutp
     }
     let reason = "it names no host, and no VirtualService delegates to it; name the service whose requests it routes";
     let unused = sources.objects.delegates().iter().filter(|(name, _)| !used.contains(*name));
-    output.findings.extend(unused.map(|(_, located)| located.finding(Kind::FullyInvalid, "spec.hosts", reason.into())));
+    output
+        .findings
+        .extend(unused.map(|(_, located)| located.finding(Kind::FullyInvalid, "spec.hosts", reason.into()).advice()));
 }

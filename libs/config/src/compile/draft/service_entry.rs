@@ -77,7 +77,7 @@ impl Host {
                 host.workload_namespaces.insert(located.namespace().to_owned());
             }
             if let Some(reason) = host.refusal(name, is_taken, endpoints) {
-                host.findings.push(located.finding(Kind::Invalid, field, reason));
+                host.findings.push(located.finding(Kind::Invalid, field, reason).advice_if(is_taken));
                 continue;
             }
             let overlap = host.overlap(&definition).map(|reason| located.finding(Kind::TakesPrecedence, field, reason));

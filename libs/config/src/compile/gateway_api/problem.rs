@@ -6,6 +6,17 @@ use crate::compile::{
     inputs::located::Located,
 };
 
+/// The reasons for which every implementation of the API leaves out a listener, a route or a backend.
+const REQUIRED_BY_API: [&str; 7] = [
+    "BackendNotFound",
+    "HostnameConflict",
+    "NoMatchingListenerHostname",
+    "NoMatchingParent",
+    "NotAllowedByListeners",
+    "ProtocolConflict",
+    "RefNotPermitted",
+];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     pub(crate) kind: Kind,
@@ -13,11 +24,23 @@ pub(crate) struct Problem {
     pub(crate) reason: &'static str,
     field: String,
     pub(crate) message: String,
+    is_advice: bool,
 }
 
 impl Problem {
     pub(crate) fn new(kind: Kind, reason: &'static str, field: &str, message: impl Into<String>) -> Self {
-        Self { kind, reason, field: field.into(), message: message.into() }
+        Self {
+            kind,
+            reason,
+            field: field.into(),
+            message: message.into(),
+            is_advice: REQUIRED_BY_API.contains(&reason),
+        }
+    }
+
+    /// Marks a problem that Istio does not have, although its reason is among those that the API requires.
+    pub(crate) fn unlike_istio(self) -> Self {
+        Self { is_advice: false, ..self }
     }
 
     pub(crate) fn invalid(reason: &'static str, field: &str, message: impl Into<String>) -> Self {
@@ -63,7 +86,9 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn add<'a>(&mut self, located: &Located, problems: impl IntoIterator<Item = &'a Problem>) {
-        let finding = |problem: &Problem| located.finding(problem.kind, &problem.field, problem.message.clone());
+        let finding = |problem: &Problem| {
+            located.finding(problem.kind, &problem.field, problem.message.clone()).advice_if(problem.is_advice)
+        };
         self.findings.extend(problems.into_iter().map(finding));
     }
 

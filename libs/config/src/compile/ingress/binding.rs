@@ -148,7 +148,9 @@ impl<'a> Binding<'a> {
                 Outcome::NoRoute => "has no server that a rule fits; check the ports, and write tls rules for PASSTHROUGH, tcp rules for TCP and terminated TLS, and http rules for the rest",
                 Outcome::TooLarge => "has reached the limit of 14 MiB of routes; divide its hosts among several Gateways",
             };
-            Some(located.finding(Kind::Invalid, format!("spec.gateways[{index}]"), format!("Gateway {gateway} {reason}")))
+            let field = format!("spec.gateways[{index}]");
+            let finding = located.finding(Kind::Invalid, field, format!("Gateway {gateway} {reason}"));
+            Some(finding.advice_if(*outcome != Outcome::TooLarge))
         })
     }
 }

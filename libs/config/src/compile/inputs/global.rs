@@ -33,7 +33,7 @@ pub(crate) fn check_object(located: &Located) -> Vec<Finding> {
     let wrong = written.filter(|(_, value)| !["true", "false"].contains(&value.as_str()));
     let finding = |(field, value): (&str, &String)| {
         let reason = format!("{value:?} is neither \"true\" nor \"false\", and counts as \"false\"");
-        located.finding(Kind::Invalid, format!("metadata.{field}[{GLOBAL_ANNOTATION}]"), reason)
+        located.finding(Kind::Invalid, format!("metadata.{field}[{GLOBAL_ANNOTATION}]"), reason).advice()
     };
     wrong.map(finding).collect()
 }

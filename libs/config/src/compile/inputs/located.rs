@@ -34,13 +34,21 @@ impl Located {
     }
 
     pub(crate) fn finding(&self, kind: Kind, field: impl Into<String>, reason: String) -> Finding {
-        Finding { file: self.file.to_string(), position: Some(self.index), line: 0, field: field.into(), kind, reason }
+        Finding {
+            file: self.file.to_string(),
+            position: Some(self.index),
+            line: 0,
+            field: field.into(),
+            kind,
+            reason,
+            is_advice: false,
+        }
     }
 
     pub(super) fn ignored_fields(&self) -> impl Iterator<Item = Finding> {
         self.object.source.ignored.iter().map(|ignored| {
             let kind = if ignored.is_published { Kind::Unsupported } else { Kind::Invalid };
-            self.finding(kind, &ignored.field, ignored.reason.clone())
+            self.finding(kind, &ignored.field, ignored.reason.clone()).advice_if(!ignored.is_published)
         })
     }
 

@@ -28,6 +28,7 @@ impl Location {
             field: self.field.clone(),
             kind,
             reason,
+            is_advice: false,
         }
     }
 }

@@ -159,6 +159,7 @@ impl NamespaceLimits {
             field: "spec".into(),
             kind: Kind::FullyInvalid,
             reason: refusal.reason.clone(),
+            is_advice: false,
         }));
     }
 }

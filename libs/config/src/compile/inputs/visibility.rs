@@ -50,14 +50,14 @@ impl Visibility {
         if entries.contains("*") {
             return Some(Self::default());
         }
-        let mut report = |kind, reason: String| {
+        let mut report = |kind, reason: String, is_advice| {
             let field = format!("metadata.annotations[{EXPORT_TO_ANNOTATION}]");
-            findings.push(service.finding(kind, field, reason));
+            findings.push(service.finding(kind, field, reason).advice_if(is_advice));
         };
         if objects.iter().any(|located| matches!(located.object.body, Body::ServiceExport(_))) {
             let reason = "it hides the Service only in this cluster, and a ServiceExport offers it to others; annotate \
                           the Service there too, or restrict its callers with an AuthorizationPolicy";
-            report(Kind::Unsupported, reason.into());
+            report(Kind::Unsupported, reason.into(), false);
         }
         if entries.contains("~") {
             return Some(Self(Some(BTreeSet::new())));
@@ -67,12 +67,12 @@ impl Visibility {
         if let Some(entry) = invalid.first() {
             let reason =
                 format!("\"{entry:.80}\" is left out; write namespaces, \".\", \"*\" or \"~\", separated by commas");
-            report(Kind::Invalid, reason);
+            report(Kind::Invalid, reason, true);
         }
         if valid.len() > MAX_NAMESPACES {
             let reason =
                 format!("only its first {MAX_NAMESPACES} namespaces by name know the Service; write \"*\" for all");
-            report(Kind::Invalid, reason);
+            report(Kind::Invalid, reason, false);
         }
         Some(Self::of_names(valid.into_iter().take(MAX_NAMESPACES), gateways))
     }

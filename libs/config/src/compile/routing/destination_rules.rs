@@ -138,6 +138,6 @@ fn report_conflict(what: &str, first: (&Rule<'_>, &str), second: (&Rule<'_>, &st
     let mut owners = Owners::new();
     for (rule, field) in [first, second] {
         let lost = claim(&mut owners, rule.located, what.into(), field.into(), Kind::Invalid, findings);
-        findings.extend(lost);
+        findings.extend(lost.map(Finding::advice));
     }
 }

@@ -68,7 +68,7 @@ fn setting(located: &Located, findings: &mut Vec<Finding>) -> Option<LocalitySet
     let order = order(value);
     if order.is_none() && !value.eq_ignore_ascii_case("any") {
         let reason = format!("{value:?} is unknown and has no effect; write PreferSameZone, PreferSameNode or Any");
-        findings.push(located.finding(Kind::Invalid, field, reason));
+        findings.push(located.finding(Kind::Invalid, field, reason).advice());
     }
     Some(LocalitySetting { source: format!("trafficDistribution of {}", located.describe()), order: order? })
 }

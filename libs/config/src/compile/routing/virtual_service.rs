@@ -112,7 +112,7 @@ impl Converter<'_> {
                 Some(merged) => routes.extend(converter.http_route(index, &merged)),
                 None => {
                     let reason = format!("it matches requests that {origin} does not delegate; the rule is left out");
-                    converter.report(Kind::Invalid, "match", reason);
+                    converter.advise("match", reason);
                 }
             }
         }
@@ -170,6 +170,12 @@ impl Converter<'_> {
         (self.gateway == MESH && matching::claims(condition).next().is_some()).then_some(reason)
     }
 
+    /// Reports a field that has no effect in Istio either.
+    fn advise(&mut self, field: &str, reason: impl Into<String>) {
+        let field = format!("{}.{field}", self.field);
+        self.findings.push(self.located.finding(Kind::Invalid, field, reason.into()).advice());
+    }
+
     fn report_ineffective_fields(&mut self, rule: &istio::HttpRoute) {
         for (index, condition) in rule.matches.iter().enumerate() {
             if condition.stat_prefix.is_some() {
@@ -183,17 +189,17 @@ impl Converter<'_> {
         }
         let Some(istio::Fault { delay, abort }) = &rule.fault else { return };
         if delay.as_ref().is_some_and(|delay| delay.fixed_delay.is_none()) {
-            self.report(Kind::Invalid, "fault.delay", "without fixedDelay it delays no request; add one");
+            self.advise("fault.delay", "without fixedDelay it delays no request; add one");
         }
         if abort.as_ref().is_some_and(|abort| abort.http_status.is_none() && abort.grpc_status.is_none()) {
-            self.report(Kind::Invalid, "fault.abort", "without httpStatus or grpcStatus it aborts no request; add one");
+            self.advise("fault.abort", "without httpStatus or grpcStatus it aborts no request; add one");
         }
         let reason = "without a percentage it applies to no request; add percentage: {value: 100} for all";
         if delay.as_ref().is_some_and(|delay| delay.percentage.is_none() && delay.percent.is_none()) {
-            self.report(Kind::Invalid, "fault.delay", reason);
+            self.advise("fault.delay", reason);
         }
         if abort.as_ref().is_some_and(|abort| abort.percentage.is_none()) {
-            self.report(Kind::Invalid, "fault.abort", reason);
+            self.advise("fault.abort", reason);
         }
     }
 

@@ -131,7 +131,7 @@ fn misnamed_gateways(
 ) -> Vec<Finding> {
     let Body::Security(SecuritySpec::Authorization(spec)) = &located.object.body else { return vec![] };
     let faults = gateway_names::misnamed_callers(spec, located.namespace(), gateways, workloads).into_iter();
-    faults.map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)).collect()
+    faults.map(|(field, reason)| located.finding(Kind::Unsupported, field, reason).advice()).collect()
 }
 
 fn older_sidecars(policy: &Resolved, namespaces: &[&NamespaceWorkloads]) -> Option<Finding> {
@@ -179,6 +179,9 @@ fn selector_problem(
 fn overlap(policy: &Resolved, first: &Resolved, workload: &Workload) -> Option<Finding> {
     (!selects(&first.targets.first()?.labels, &policy.targets.first()?.labels)).then(|| {
         let (first, id) = (first.located.describe(), &workload.id);
-        policy.located.finding(Kind::NotEnforced, FIELD, format!("{first} comes first for {id}; merge the two"))
+        policy
+            .located
+            .finding(Kind::NotEnforced, FIELD, format!("{first} comes first for {id}; merge the two"))
+            .advice()
     })
 }

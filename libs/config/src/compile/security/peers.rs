@@ -67,7 +67,7 @@ pub(super) fn compile(
     if is_root && !labels.is_empty() {
         let reason = "as in Istio, a PeerAuthentication with a selector is ignored in the root namespace; move it to \
                       the namespace of its workloads";
-        return Err(located.finding(Kind::FullyInvalid, "spec.selector", reason.into()));
+        return Err(located.finding(Kind::FullyInvalid, "spec.selector", reason.into()).advice());
     }
     if let Some(origin) = earlier.first_covering(&labels) {
         let reason = format!("PeerAuthentication {origin} comes first for the same workloads; merge the two");

@@ -17,6 +17,7 @@ use crate::{
         Body,
         istio::{
             authorization_policy::AuthorizationPolicySpec,
+            request_authentication::NO_DISCOVERY,
             security::{AUTHORIZATION, SecuritySpec},
         },
     },
@@ -70,7 +71,8 @@ impl Compiler<'_> {
     fn add(&mut self, resolved @ Resolved { located, targets, .. }: &Resolved) -> Result<(), TooLarge> {
         let Body::Security(spec) = &located.object.body else { return Ok(()) };
         if let Some(reason) = dry_run_problem(located) {
-            self.report(located, Kind::Invalid, "metadata.annotations", format!("{DRY_RUN} {reason}"));
+            let finding = located.finding(Kind::Invalid, "metadata.annotations", format!("{DRY_RUN} {reason}"));
+            self.output.findings.push(finding.advice());
         }
         match spec {
             SecuritySpec::Authorization(spec) => {
@@ -80,7 +82,8 @@ impl Compiler<'_> {
             }
             SecuritySpec::Request(spec) => {
                 for (field, reason) in spec.warnings() {
-                    self.report(located, Kind::Unsupported, &field, reason);
+                    let is_advice = reason.starts_with(NO_DISCOVERY);
+                    self.output.findings.push(located.finding(Kind::Unsupported, field, reason).advice_if(is_advice));
                 }
                 let rules = spec.rules();
                 self.reserve(&(targets, &rules), MAX_BYTES)?;
@@ -108,8 +111,13 @@ impl Compiler<'_> {
             );
             self.report(located, Kind::NoProvider, "spec.provider.name", reason);
         }
-        for (field, reason) in spec.warnings().into_iter().chain(spec.unmatchable_values(self.settings.normalization)) {
-            self.report(located, Kind::Unsupported, &field, reason);
+        for (field, reason) in spec.warnings() {
+            // The key of such a condition reads the metadata of Envoy's filters, which Istio has.
+            let is_advice = !field.ends_with(".key");
+            self.output.findings.push(located.finding(Kind::Unsupported, field, reason).advice_if(is_advice));
+        }
+        for (field, reason) in spec.unmatchable_values(self.settings.normalization) {
+            self.output.findings.push(located.finding(Kind::Unsupported, field, reason).advice());
         }
         policy
     }

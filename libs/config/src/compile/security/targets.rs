@@ -31,6 +31,9 @@ use crate::{
     },
 };
 
+const NEEDS_WAYPOINT: &str = "the target selects no workloads and its waypoint does not run, so calls to its endpoints \
+    are denied while a policy is enforced for it; route them through an egress gateway, and select that gateway";
+
 /// A policy with its workloads.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Resolved {
@@ -67,7 +70,11 @@ impl Resolved {
                     targets.extend(found);
                 }
                 Ok(found) => targets.extend(found),
-                Err((kind, reason)) => findings.push(located.finding(kind, field, reason)),
+                Err((kind, reason)) => {
+                    // Without a waypoint, Istio does not enforce the policy for this target either.
+                    let is_advice = reason != NEEDS_WAYPOINT;
+                    findings.push(located.finding(kind, field, reason).advice_if(is_advice));
+                }
             }
         }
         let has_references = selection.targets().next().is_some();
@@ -125,9 +132,7 @@ impl Lookup<'_> {
         if selector_of(&binding.located).is_some() || matches!(subject, Subject::Entry(_)) {
             return Some(Ok(vec![]));
         }
-        let reason = "the target selects no workloads and its waypoint does not run, so calls to its endpoints are denied \
-                      while a policy is enforced for it; route them through an egress gateway, and select that gateway";
-        Some(Err((Kind::NotEnforced, reason.into())))
+        Some(Err((Kind::NotEnforced, NEEDS_WAYPOINT.into())))
     }
 
     /// Returns the proxies of those among some Gateways that the mesh serves.

@@ -32,7 +32,15 @@ impl CompiledService {
         {
             let (file, position) = draft.defined_at.clone();
             let field = "spec.externalName".into();
-            findings.push(Finding { file, position, line: 0, field, kind: Kind::Unsupported, reason });
+            findings.push(Finding {
+                file,
+                position,
+                line: 0,
+                field,
+                kind: Kind::Unsupported,
+                reason,
+                is_advice: false,
+            });
         }
         let name = &self.service.name;
         let reason = if is_known {

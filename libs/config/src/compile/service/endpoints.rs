@@ -128,6 +128,7 @@ pub(crate) fn check_target_ports(draft: &Draft, local: &[Endpoint], findings: &m
             line: 0,
             field: format!("spec.ports[port {port}].targetPort"),
             kind: Kind::Invalid,
+            is_advice: true,
             reason: format!(
                 "{} has no container port that is named {name:?}, so it gets no requests to port {port}; name the \
                  container's port, or write its number here",

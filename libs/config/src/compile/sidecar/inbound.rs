@@ -26,7 +26,7 @@ pub(super) fn listeners(
 ) -> Vec<InboundListener> {
     if !spec.ingress.is_empty() && spec.workload_selector.labels.is_empty() {
         let reason = "it has no effect without a workloadSelector, as in Istio; select the workloads with these ports";
-        output.findings.push(located.finding(Kind::Invalid, "spec.ingress", reason.into()));
+        output.findings.push(located.finding(Kind::Invalid, "spec.ingress", reason.into()).advice());
         return vec![];
     }
     let namespace = located.namespace();

@@ -50,7 +50,7 @@ fn findings(selectors: &Selectors, workloads: Option<&NamespaceWorkloads>) -> Ve
     }
     let finding = |(first, later): (&Located, &Located)| {
         let reason = format!("{} comes first for workloads that both select; only it counts there", first.describe());
-        later.finding(Kind::Invalid, "spec.selector", reason)
+        later.finding(Kind::Invalid, "spec.selector", reason).advice()
     };
     pairs.into_values().map(finding).collect()
 }

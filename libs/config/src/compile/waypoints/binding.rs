@@ -175,5 +175,7 @@ fn why_unfit(located: &Located) -> Option<&'static str> {
 }
 
 fn unbound(located: &Located, kind: Kind, reason: &str) -> Finding {
-    located.finding(kind, format!("metadata.labels[{USE_LABEL}]"), format!("it binds nothing, because {reason}"))
+    located
+        .finding(kind, format!("metadata.labels[{USE_LABEL}]"), format!("it binds nothing, because {reason}"))
+        .advice()
 }

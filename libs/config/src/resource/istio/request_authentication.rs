@@ -120,6 +120,9 @@ impl RequestAuthenticationSpec {
     }
 }
 
+/// How the warning begins for a rule whose keys nobody could find.
+pub(crate) const NO_DISCOVERY: &str = "the issuer is no URL for OpenID discovery";
+
 impl JwtRuleSpec {
     fn rule(&self) -> JwtRule {
         let in_lower_case = |one: &ClaimHeader| ClaimHeader { header: one.header.to_ascii_lowercase(), ..one.clone() };
@@ -171,7 +174,7 @@ impl JwtRuleSpec {
     fn key_warning(&self) -> Option<(&'static str, &'static str)> {
         let (KeySource::JwksUri(url) | KeySource::Discovery(url)) = self.keys() else { return None };
         let Ok(Url { host, .. }) = url.parse::<Url>() else {
-            return Some(("the issuer is no URL for OpenID discovery", "set jwksUri or jwks"));
+            return Some((NO_DISCOVERY, "set jwksUri or jwks"));
         };
         let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(is_local_everywhere);
         is_local.then_some(("proxies fetch no keys from their own host or link", "set jwks, or name a service"))

@@ -65,5 +65,5 @@ pub(super) fn report(located: &Located, spec: &GatewaySpec, catalog: &Catalog<'_
 pub(super) fn as_parent(field: &str) -> Problem {
     let message = "the Gateway is a waypoint, and clients apply only the routes of the Service that they call; name each \
                    Service as a parent";
-    Problem::invalid("NotAllowedByListeners", field, message)
+    Problem::invalid("NotAllowedByListeners", field, message).unlike_istio()
 }

@@ -1,0 +1,71 @@
+//! What means the same in both meshes blocks no move.
+
+use super::*;
+
+fn authorization(action: &str, rule: Value) -> Value {
+    policy("AuthorizationPolicy", "shop/a", json!({ "action": action, "rules": [rule] }))
+}
+
+fn with_helm_gateway() -> Cluster {
+    let mut gateway = workload("Deployment", "istio-ingress/edge");
+    let pod = &mut gateway["spec"]["template"];
+    pod["metadata"]["annotations"] = json!({ "inject.istio.io/templates": "gateway" });
+    pod["metadata"]["labels"]["istio"] = "public".into();
+    pod["spec"]["serviceAccountName"] = "door".into();
+    Cluster::with([namespace("istio-ingress", json!({})), gateway])
+}
+
+#[test]
+fn advice_is_a_warning() {
+    let route = json!([{ "destination": { "host": "web" } }]);
+    let idle_fault = json!({ "route": route, "fault": { "abort": { "httpStatus": 500 } } });
+    let ports = json!([{ "name": "http", "number": 8080, "protocol": "HTTP" }]);
+    let endpoints = json!([{ "address": "192.0.2.1" }]);
+    let hidden = json!({ "hosts": ["web.shop.svc.cluster.local"], "resolution": "STATIC", "ports": ports, "endpoints": endpoints });
+    for object in [
+        authorization("ALLOW", json!({ "from": [{ "source": { "namespaces": ["istio-system"] } }] })),
+        authorization("DENY", json!({ "from": [{ "source": { "notRequestPrincipals": ["*"] } }] })),
+        authorization("ALLOW", json!({ "to": [{ "operation": { "methods": ["get"], "paths": ["admin"] } }] })),
+        policy("PeerAuthentication", "istio-system/a", json!({ "selector": { "matchLabels": { "app": "tool" } } })),
+        networking("ServiceEntry", "shop/a", hidden),
+        networking("VirtualService", "shop/a", json!({ "http": [{ "route": route }] })),
+        networking("VirtualService", "shop/a", json!({ "hosts": ["web"], "http": [idle_fault] })),
+    ] {
+        let mut cluster = Cluster::with([object.clone()]);
+        cluster.add_application("istio-system/tool");
+        let findings = cluster.findings();
+        assert!(
+            !findings.is_empty() && findings.iter().all(|one| one.starts_with("warning")),
+            "{object}: {findings:?}"
+        );
+    }
+}
+
+#[test]
+fn a_condition_that_only_envoy_can_test_blocks() {
+    let rule =
+        json!({ "when": [{ "key": "experimental.envoy.filters.network.mysql_proxy[db.table]", "values": ["a"] }] });
+    let findings = Cluster::with([authorization("ALLOW", rule)]).findings();
+    assert_eq!(findings, ["error Unsupported AuthorizationPolicy shop/a: shop"]);
+}
+
+#[test]
+fn a_refused_route_of_a_gateway_blocks_only_the_gateways() {
+    let mut cluster = with_helm_gateway();
+    let rule = json!({ "timeuot": "1s", "route": [{ "destination": { "host": "web" } }] });
+    cluster.apply(networking(
+        "VirtualService",
+        "shop/a",
+        json!({ "hosts": ["a.test"], "gateways": ["a"], "http": [rule] }),
+    ));
+    assert_eq!(cluster.findings()[0], "error Invalid VirtualService shop/a: istio-ingress");
+}
+
+#[test]
+fn the_chart_accepts_the_printed_names_of_a_gateway() {
+    let mut cluster = with_helm_gateway();
+    let report = cluster.report();
+    let setting = report["clusters"][0]["findings"][0]["remedy"].as_str().unwrap().split('\'').nth(1).unwrap();
+    assert!(setting.contains(r#""serviceAccount":"door""#), "{setting}");
+    cluster.install(&[setting.into(), "ingress.enabled=true".into()]);
+}
