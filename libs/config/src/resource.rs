@@ -30,11 +30,11 @@ use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 pub use error::ObjectError;
-pub(crate) use parse::copies;
 pub use parse::{
     Document, IgnoredField, PodTemplate, Source, Undecodable, decode, parse_changed_documents, parse_documents,
     parse_documents_unvalidated, policy_documents, read_documents, recover_policies, supported_kinds,
 };
+pub(crate) use parse::{copies, near_misses};
 pub use parsed_file::{Files, ParsedFile};
 
 /// An object's `metadata`. Fields that have no effect here are ignored.

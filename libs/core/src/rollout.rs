@@ -31,7 +31,7 @@ use isthmus_types::rollout as status;
 pub use self::{
     gate::{Peer, Verdict},
     history::{Observation, Phase},
-    plan::{InvalidPlan, Plan, SOAK_ANNOTATION, WAVES_ANNOTATION, Waves},
+    plan::{ANNOTATION_PREFIX, InvalidPlan, Plan, SOAK_ANNOTATION, WAVES_ANNOTATION, Waves},
     report::{ClusterReport, ServiceReport, WaitReport},
     status::{Cause, Obstacle, Revision, Skip, State, Status, Tool, VERSION_LABEL, Wait},
     tracker::{Decision, Inputs, Tracker},

@@ -14,6 +14,7 @@ use crate::{
         STATUS,
     },
     pod::Pod,
+    spelling::resembles,
 };
 
 /// Unread annotations of the domains of Istio and Isthmus are reported, except those for Istio's own tools.
@@ -200,12 +201,13 @@ impl<'a> Annotations<'a> {
     }
 }
 
-/// Returns true if a label or an annotation has a domain of Istio or Isthmus.
+/// Returns true if a label or an annotation has a domain of Istio or Isthmus, or one like `isthmus.io`.
 fn is_mesh_key(name: &str) -> bool {
     let domain = name.split_once('/').map(|(domain, _)| domain);
     let is_istios = domain
         .and_then(|domain| domain.strip_suffix(ISTIO))
         .is_some_and(|subdomain| subdomain.is_empty() || subdomain.ends_with('.'));
     let is_of_tools = ISTIO_TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    name.starts_with(ISTHMUS_PREFIX) || name == ISTIO_LOCALITY || (is_istios && !is_of_tools)
+    let is_like_own = domain.is_some_and(|domain| resembles(domain.rsplit('.').nth(1).unwrap_or(domain), "isthmus"));
+    is_like_own || name == ISTIO_LOCALITY || (is_istios && !is_of_tools)
 }

@@ -16,6 +16,7 @@ mod kinds;
 mod measure;
 mod node;
 mod other_kinds;
+mod own_keys;
 mod pods;
 mod reader;
 mod recovery;
@@ -29,7 +30,6 @@ mod yaml;
 
 use std::{collections::HashMap, ops::Range, sync::Arc};
 
-pub(crate) use self::measure::copies;
 pub use self::{
     document::Document,
     pods::PodTemplate,
@@ -43,6 +43,7 @@ use self::{
     text::DocumentText,
     yaml::SyntaxError,
 };
+pub(crate) use self::{measure::copies, own_keys::near_misses};
 use super::{Object, ObjectError, ParsedFile};
 
 /// The most faults of one sort that are reported for a document.

@@ -22,6 +22,7 @@ mod kubernetes_ingress;
 mod limits;
 mod locality;
 mod metadata_keys;
+mod near_misses;
 mod nothing_ignored;
 mod policies;
 mod policy_fields;

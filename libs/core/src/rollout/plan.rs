@@ -13,7 +13,7 @@ pub const WAVES_ANNOTATION: &str = "isthmus.dev/rollout-waves";
 pub const SOAK_ANNOTATION: &str = "isthmus.dev/rollout-soak";
 
 /// How the names of both annotations begin.
-const ANNOTATION_PREFIX: &str = "isthmus.dev/rollout";
+pub const ANNOTATION_PREFIX: &str = "isthmus.dev/rollout";
 /// The most clusters that the waves may name.
 const MAX_NAMED: usize = 256;
 /// The longest soak time.

@@ -114,6 +114,7 @@ const UNSUPPORTED: [(&str, &str); 27] = [
     ("status.sidecar.istio.io/port", "0"),
     ("traffic.sidecar.istio.io/kubevirtInterfaces", "net1"),
     ("isthmus.dev/excludeOutboundPort", "80"),
+    ("isthmus.io/excludeOutboundPorts", "80"),
     ("traffic.sidecar.istio.io/excludeOutboundPort", "80"),
 ];
 

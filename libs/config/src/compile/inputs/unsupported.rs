@@ -3,11 +3,12 @@
 use super::located::Located;
 use crate::{
     compile::finding::{Finding, Kind},
-    resource::{Body, config_map::is_mesh_config_of_istio, istio::metadata_keys},
+    resource::{Body, config_map::is_mesh_config_of_istio, istio::metadata_keys, near_misses},
 };
 
 pub(super) fn check(located: &Located) -> Vec<Finding> {
     let mut found = metadata_keys::unsupported(&located.object);
+    found.extend(near_misses(&located.object).into_iter().map(|miss| (miss.field, miss.reason)));
     let name = &located.object.metadata.name;
     if let Body::ConfigMap(map) = &located.object.body
         && is_mesh_config_of_istio(name, |entry| map.data.contains_key(entry))

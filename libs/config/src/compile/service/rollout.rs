@@ -57,6 +57,12 @@ impl ServiceRollout {
         if let Some(export) = export.filter(|_| plan != Ok(None)) {
             findings.extend(check_objects(export, called, observed.as_ref()));
         }
+        // A near miss has a finding of its own. It closes the gate, or else all clusters would release at once.
+        let mut misses = export.into_iter().flat_map(|export| near_misses(&export.object));
+        let plan = match misses.find(|miss| miss.is_about_waves()) {
+            Some(miss) if plan == Ok(None) => Err(InvalidPlan::UnknownAnnotation(miss.key.into())),
+            _ => plan,
+        };
         let named = plan.iter().flatten().flat_map(|plan| plan.waves.named());
         let named = named.filter(|cluster| **cluster != context.local_cluster);
         let mut peers: BTreeMap<_, _> = named.map(|cluster| (cluster.clone(), None)).collect();

@@ -221,7 +221,8 @@ fn is_of_istio(key: &str) -> bool {
     key.split_once('/').is_some_and(|(domain, _)| domain == "istio.io" || domain.ends_with(".istio.io"))
 }
 
-fn is_read(key: &str, place: Place, kind: &str) -> bool {
+/// Returns true if the mesh reads a key of Istio in this place of a kind.
+pub(crate) fn is_read(key: &str, place: Place, kind: &str) -> bool {
     READ.iter().any(|(pattern, own_place, kinds)| fits(pattern, key) && *own_place == place && kinds.contains(&kind))
 }
 

@@ -1,0 +1,54 @@
+//! Keys and regions that are almost right.
+
+use crate::compile::{analysis::analyzed, support::yaml};
+
+fn reasons(kind: &str, metadata: &str, spec: &str) -> Vec<String> {
+    let text = match kind {
+        "Deployment" => {
+            format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: a, {metadata}}}, spec: {{{spec}}}}}")
+        }
+        _ => yaml(&format!("{kind} shop/a"), metadata, &format!("spec: {{{spec}}}")),
+    };
+    let messages = analyzed(&[&text]).messages.into_iter();
+    messages.filter(|message| message.code.name == "Unsupported").map(|message| message.reason).collect()
+}
+
+#[test]
+fn a_key_that_is_almost_right_names_the_right_key() {
+    for key in ["isthmus.io/rollout-waves", "isthmus.dev/waves", "istmus.dev/rolloutWaves", "rollout-waves"] {
+        let found = reasons("ServiceExport", &format!("annotations: {{{key}: a}}"), "");
+        assert!(matches!(&found[..], [one] if one.contains("mean isthmus.dev/rollout-waves")), "{key}: {found:?}");
+    }
+    assert!(reasons("Namespace", "labels: {isthmus-injection: enabled}", "")[0].contains("isthmus.dev/inject"));
+}
+
+#[test]
+fn a_key_in_the_wrong_place_names_the_right_place() {
+    let pods = "template: {spec: {containers: []}}";
+    for (kind, metadata, spec, place) in [
+        ("Service", "annotations: {isthmus.dev/rollout-waves: a}", "", "of a ServiceExport"),
+        ("ServiceExport", "", "exportedAnnotations: {isthmus.dev/rollout-waves: a}", "metadata.annotations"),
+        ("ServiceExport", "labels: {isthmus.dev/global: 'true'}", "", "Service or Namespace"),
+        ("Namespace", "annotations: {isthmus.dev/inject: 'true'}", "", "metadata.labels"),
+        ("Service", "annotations: {isthmus.dev/concurrency: '1'}", "", "of its pod"),
+        ("Deployment", "annotations: {isthmus.dev/capacity: '1'}", pods, "of a Service"),
+        ("Deployment", "labels: {isthmus.dev/inject: 'true'}", pods, "spec.template.metadata.labels"),
+        ("Deployment", "annotations: {sidecar.istio.io/proxyCPU: '1'}", pods, "spec.template.metadata"),
+    ] {
+        let found = reasons(kind, metadata, spec);
+        assert!(matches!(&found[..], [one] if one.contains(place)), "{metadata}{spec}: {found:?}");
+    }
+}
+
+#[test]
+fn right_keys_and_foreign_keys_are_not_reported() {
+    let pods = "template: {metadata: {labels: {isthmus.dev/inject: 'true'}, annotations: {isthmus.dev/capture: node}}}";
+    for (kind, metadata, spec) in [
+        ("Service", "labels: {isthmus.dev/inject: 'true', isthmus.dev/global: 'true', global: a}", ""),
+        ("Service", "annotations: {service.cilium.io/global: 'true', isthmus.example.com/team: a}", ""),
+        ("Namespace", "annotations: {isthmus.dev/migration: a}", ""),
+        ("Deployment", "labels: {isthmus.dev/inject: 'true'}", pods),
+    ] {
+        assert_eq!(reasons(kind, metadata, spec), [""; 0], "{metadata}");
+    }
+}
