@@ -24,5 +24,5 @@ spec:
       propertySelector:
         matchProperties: {continent: "@SameAsImporter@"}
   constraints:
-    regions: [us-east, us-west, ca-central]   # never leave these regions
+    regions: [us-east, us-west]     # never leave these regions
   whenNothingHealthy: TryAll        # use unready endpoints if there are no others

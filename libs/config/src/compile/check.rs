@@ -2,6 +2,7 @@
 
 mod ineffective_limits;
 mod overridden;
+mod regions;
 
 use std::collections::BTreeMap;
 
@@ -36,6 +37,7 @@ pub(super) fn findings(
     let mut findings: Vec<_> = objects.findings().chain(of_services).cloned().collect();
     findings.extend(lost_hosts(&reporting));
     findings.extend(misplaced::policies(objects, &context.roots));
+    regions::check(context, objects, &mut findings);
     references::check_policies(objects, services, &mut findings);
     references::check_clusters(objects.shared(), context, &mut findings);
     findings

@@ -141,6 +141,10 @@ impl Policies {
         positions.into_iter().filter_map(|index| self.written.get(index))
     }
 
+    pub(super) fn local_region(&self) -> Option<&str> {
+        tiers::region_of(&self.sources.properties)
+    }
+
     /// Returns the local policies, to be published to other clusters.
     pub(super) fn local_policies(&self) -> impl Iterator<Item = &PublishedPolicy> {
         self.written.iter().filter(|written| written.cluster == self.local_cluster).map(|written| &*written.policy)
@@ -191,7 +195,7 @@ impl Policies {
         if policy.constraints == Constraints::default() {
             return None;
         }
-        let local_region = tiers::region_of(&self.sources.properties);
+        let local_region = self.local_region();
         let excluded = remote_regions.iter().filter(|(cluster, region)| {
             tiers::exclusion_reason(&policy.constraints, local_region, cluster, region.as_deref()).is_some()
         });

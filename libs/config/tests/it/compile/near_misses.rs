@@ -1,6 +1,15 @@
 //! Keys and regions that are almost right.
 
-use crate::compile::{analysis::analyzed, support::yaml};
+use isthmus_config::{
+    compile::finding::Kind,
+    resource::{Body, recover_policies},
+};
+use isthmus_core::failover_policy::Constraints;
+
+use crate::compile::{
+    analysis::analyzed,
+    support::{Cluster, DETAILS, POLICY, finding_fields, yaml},
+};
 
 fn reasons(kind: &str, metadata: &str, spec: &str) -> Vec<String> {
     let text = match kind {
@@ -51,4 +60,28 @@ fn right_keys_and_foreign_keys_are_not_reported() {
     ] {
         assert_eq!(reasons(kind, metadata, spec), [""; 0], "{metadata}");
     }
+}
+
+#[test]
+fn a_region_that_no_cluster_has_is_reported_once_other_clusters_are_known() {
+    for (spec, field) in [
+        ("constraints: {regions: [EU, east, west, '@SameAsImporter@']}", "spec.constraints.regions"),
+        ("tiers: [{regions: [EU]}]", "spec.tiers[0].regions"),
+        (
+            "tiers: [{propertySelector: {matchProperties: {region.topology.k8s.io: EU}}}]",
+            "spec.tiers[0].propertySelector",
+        ),
+    ] {
+        let mut east = Cluster::new("east", &[&POLICY.replace("constraints: {never: [west]}", spec), DETAILS], &["a"]);
+        assert_eq!(east.compile().findings, []);
+        east.import_from(&Cluster::new("west", &[DETAILS], &["a"]));
+        assert_eq!(finding_fields(&east.compile()), [(Kind::NoCluster, field)]);
+    }
+}
+
+#[test]
+fn a_new_policy_that_excludes_a_misspelt_cluster_allows_no_cluster() {
+    let recovered = recover_policies(&POLICY.replace("[west]", "[US-West]"));
+    let Body::FailoverPolicy(policy) = &recovered[0].body else { panic!("{recovered:?}") };
+    assert_eq!(policy.constraints, Constraints::unreadable());
 }
