@@ -1,7 +1,10 @@
 //! Derives the values of the chart with which the mesh continues Istio's settings.
 
 use isthmus_access::json::{list_at, text_at};
-use isthmus_config::{analysis::Level, resource::read_documents};
+use isthmus_config::{
+    analysis::Level,
+    resource::{is_unread_mesh_field, read_documents},
+};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -79,6 +82,10 @@ impl MeshConfig {
         let mut candidate = self.accepted.clone();
         merge(&mut candidate, addition);
         let Some(reason) = refusal(&candidate) else {
+            // The field asks for what the mesh does anyway, and the chart does not take it.
+            if is_unread_mesh_field(field) {
+                return false;
+            }
             self.accepted = candidate;
             return true;
         };

@@ -69,3 +69,11 @@ fn the_chart_accepts_the_printed_names_of_a_gateway() {
     assert!(setting.contains(r#""serviceAccount":"door""#), "{setting}");
     cluster.install(&[setting.into(), "ingress.enabled=true".into()]);
 }
+
+#[test]
+fn a_restriction_that_the_mesh_has_anyway_neither_blocks_nor_becomes_a_value() {
+    let mut cluster = Cluster::new();
+    cluster.set_mesh_config(json!({ "tlsDefaults": { "minProtocolVersion": "TLSV1_2" } }));
+    assert_eq!(cluster.findings(), [""; 0]);
+    assert_eq!(cluster.report()["clusters"][0]["values"]["meshConfig"], json!({ "rootNamespace": "istio-system" }));
+}

@@ -14,6 +14,7 @@ mod invalid_constraints;
 mod invalid_policy;
 mod kinds;
 mod measure;
+mod mesh_fields;
 mod node;
 mod other_kinds;
 mod own_keys;
@@ -32,6 +33,7 @@ use std::{collections::HashMap, ops::Range, sync::Arc};
 
 pub use self::{
     document::Document,
+    ignored::is_unread_mesh_field,
     pods::PodTemplate,
     recovery::{policy_documents, recover_policies},
     source::{IgnoredField, Source},

@@ -5,6 +5,7 @@
 
 use super::{
     fault::unknown_field,
+    mesh_fields,
     node::{Node, Value},
     source::IgnoredField,
     spelling::{advice, is_snake_case_of, shorten},
@@ -61,6 +62,15 @@ pub(super) fn find(kind: &str, root: &Node<'_>) -> Vec<IgnoredField> {
     found.0
 }
 
+/// Returns true for a field of Istio's `meshConfig` that the mesh does not read, such as `defaultConfig.image`.
+#[must_use]
+pub fn is_unread_mesh_field(path: &str) -> bool {
+    match path.strip_prefix("defaultConfig.") {
+        Some(key) => name_among(key, PROXY_CONFIG).is_some(),
+        None => name_among(path, MESH_CONFIG).is_some(),
+    }
+}
+
 struct Found(Vec<IgnoredField>);
 
 impl Found {
@@ -89,17 +99,21 @@ impl Found {
 
     fn in_operator(&mut self, root: &Node<'_>) {
         let parts = [
-            (&["spec"][..], INSTALLATION, "`isthmus install --set` and the chart configure the installation"),
-            (
-                &["spec", "meshConfig"],
-                MESH_CONFIG,
-                "set defaults for traffic in a DestinationRule in the root namespace",
-            ),
-            (&["spec", "meshConfig", "defaultConfig"], PROXY_CONFIG, "the chart and annotations configure sidecars"),
+            (&["spec"][..], INSTALLATION),
+            (&["spec", "meshConfig"], MESH_CONFIG),
+            (&["spec", "meshConfig", "defaultConfig"], PROXY_CONFIG),
         ];
-        for (path, names, alternative) in parts {
-            for field in fields(root.at(path)).filter(|field| is_among(field, names)) {
+        for (path, names) in parts {
+            for field in fields(root.at(path)) {
+                let Some(name) = name_among(&field.key, names) else { continue };
                 field.is_rejected.set(true);
+                if mesh_fields::is_fulfilled(name, field) {
+                    continue;
+                }
+                let alternative = match path {
+                    ["spec"] => "`isthmus install --set` and the chart configure the installation",
+                    _ => mesh_fields::alternative(name),
+                };
                 let reason = format!("it is not supported, and the mesh works as without it; {alternative}");
                 self.add(format!("{}.{}", path.join("."), field.key), true, reason);
             }
@@ -107,7 +121,7 @@ impl Found {
     }
 
     fn unknown(&mut self, mapping: Option<&Node<'_>>, prefix: &str, known: &str) {
-        for field in fields(mapping).filter(|field| !is_among(field, known)).take(super::MAX_FAULTS) {
+        for field in fields(mapping).filter(|field| name_among(&field.key, known).is_none()).take(super::MAX_FAULTS) {
             let reason = unknown_field(&field.key, &known.split(' ').collect::<Vec<_>>());
             self.add(format!("{prefix}{}", shorten(&field.key)), false, reason);
         }
@@ -130,6 +144,6 @@ fn fields<'a>(mapping: Option<&'a Node<'a>>) -> impl Iterator<Item = &'a Node<'a
     mapping.filter(|node| matches!(node.value, Value::Mapping(_))).into_iter().flat_map(Node::children)
 }
 
-fn is_among(field: &Node<'_>, names: &str) -> bool {
-    names.split(' ').any(|name| name == field.key || is_snake_case_of(&field.key, name))
+fn name_among<'a>(key: &str, names: &'a str) -> Option<&'a str> {
+    names.split(' ').find(|name| *name == key || is_snake_case_of(key, name))
 }

@@ -133,3 +133,21 @@ fn the_annotations_for_topology_aware_routing_are_reported() {
         assert!(finding.field.contains(key) && finding.reason.contains("spec.trafficDistribution"), "{finding}");
     }
 }
+
+#[test]
+fn an_unread_field_of_the_mesh_configuration_names_its_own_alternative_unless_it_is_fulfilled() {
+    let findings = |field: &str| {
+        with_details(&[yaml("IstioOperator a/a", "", &format!("spec: {{meshConfig: {{{field}}}}}"))]).findings
+    };
+    for (field, alternative) in [
+        ("enablePrometheusMerge: false", "injection.proxy.enablePrometheusMerge"),
+        ("meshMTLS: {cipherSuites: [a]}", "TLS 1.3"),
+        ("ingress_selector: edge", "ingressNames"),
+        ("connectTimeout: 1s", "DestinationRule"),
+    ] {
+        assert!(findings(field)[0].reason.contains(alternative), "{field}");
+    }
+    for field in ["defaultConfig: {holdApplicationUntilProxyStarts: true}", "meshMTLS: {minProtocolVersion: TLSV1_3}"] {
+        assert_eq!(findings(field), [], "{field}");
+    }
+}
