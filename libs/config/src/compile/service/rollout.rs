@@ -17,7 +17,7 @@ use crate::{
         finding::{Finding, Kind},
         inputs::{located::Located, rollouts},
     },
-    resource::{Body, Object},
+    resource::{Body, Object, near_misses},
 };
 
 /// The services that have a rollout in any cluster.
