@@ -1,6 +1,5 @@
 //! Finds the faults of a script without running any of it, so that control and `isthmus analyze` can use this.
 
-mod tokens;
 mod uses;
 
 use std::fmt;

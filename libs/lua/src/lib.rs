@@ -37,6 +37,7 @@ mod instance;
 pub mod limits;
 mod pattern;
 mod sandbox;
+mod tokens;
 
 pub use self::{
     engine::{Callback, Engine, Program},

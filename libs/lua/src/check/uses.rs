@@ -5,14 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    Fault, printable,
+use super::{Fault, printable};
+use crate::{
+    engine::Callback,
     tokens::{
         Token::{self, Symbol, Text, Word},
         tokens,
     },
 };
-use crate::engine::Callback;
 
 /// The names for which `os.getenv` has a value. Istio sets them for its proxy.
 pub const VARIABLES: [&str; 8] = [

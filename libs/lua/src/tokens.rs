@@ -1,7 +1,7 @@
 //! Divides a script into tokens, as far as it takes to tell names from strings and comments.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Token<'a> {
+pub(crate) enum Token<'a> {
     /// A name, a keyword or a number.
     Word(&'a str),
     /// What stands between the quotes of a string, with its escapes.
@@ -11,7 +11,7 @@ pub(super) enum Token<'a> {
 }
 
 /// Returns the tokens of a script, each with its line. A string or comment that is not closed ends with the script.
-pub(super) fn tokens(source: &str) -> Vec<(Token<'_>, usize)> {
+pub(crate) fn tokens(source: &str) -> Vec<(Token<'_>, usize)> {
     let mut all = vec![];
     let mut line = 1;
     let mut rest = source;
