@@ -9,6 +9,7 @@ mod handle;
 mod headers;
 mod http_call;
 mod metadata;
+mod waiting;
 
 use std::rc::Rc;
 

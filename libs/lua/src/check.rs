@@ -6,11 +6,12 @@ use std::fmt;
 
 use mlua::{Lua, LuaOptions, StdLib};
 
-pub use self::uses::{VARIABLES, called_clusters, strings, unavailable, warnings};
+pub use self::uses::{VARIABLES, called_clusters, may_respond, strings, unavailable, warnings};
 use crate::{
     failure::{self, CHUNK_NAME},
     instance::compile,
     limits::{MAX_MEMORY, MAX_SOURCE},
+    tokens::{Token, tokens},
 };
 
 /// Characters of a line that a message quotes.
@@ -43,12 +44,28 @@ pub fn syntax(source: &str) -> Result<(), Fault> {
         let reason = format!("the script has more than {} KiB; divide it among filters", MAX_SOURCE >> 10);
         return Err(Fault { line: None, reason });
     }
+    stray_character(source).map_or(Ok(()), Err)?;
     let compiled = Lua::new_with(StdLib::NONE, LuaOptions::new()).and_then(|lua| {
         // LuaJIT's own allocator has no limit, and the size of the script bounds the parser well enough then.
         let _ = lua.set_memory_limit(MAX_MEMORY);
         compile(&lua, source).map(drop)
     });
     compiled.map_err(|error| syntax_fault(source, &failure::message(&error)))
+}
+
+/// LuaJIT takes any character beyond ASCII for a letter. So a no-break space becomes part of the name that follows it, and the
+/// script fails only when it reaches that name.
+fn stray_character(source: &str) -> Option<Fault> {
+    tokens(source.strip_prefix('\u{feff}').unwrap_or(source)).into_iter().find_map(|(token, line)| {
+        let Token::Word(word) = token else { return None };
+        let stray = word.chars().find(|letter| !letter.is_ascii() && !letter.is_alphanumeric())?;
+        let reason = format!(
+            "it has the character U+{:04X}, which may be invisible and which Lua takes for a part of a name; type the \
+             line again with plain spaces and quotes",
+            u32::from(stray)
+        );
+        Some(Fault { line: Some(line), reason })
+    })
 }
 
 /// Reads a message such as `script:3: 'end' expected near '<eof>'`.

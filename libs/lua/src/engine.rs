@@ -1,18 +1,26 @@
-//! The programs of one thread, their idle instances, and the loop that drives a run.
+//! The programs of one thread, and the loop that drives a run.
 
 use std::{
     cell::{Cell, RefCell},
+    future::poll_fn,
+    pin::pin,
     rc::Rc,
     sync::Arc,
+    task::Poll,
 };
 
+use tokio::sync::MutexGuard;
+
 use crate::{
-    execution::Stop,
+    execution::{Execution, Stop},
     failure::Failure,
     fiber::{Fiber, Progress, Stack},
     host::Host,
-    instance::Instance,
-    limits::{MAX_MEMORY, MAX_RETAINED, MAX_RUNS, MAX_SPARES, MEMORY_BUDGET, MEMORY_FLOOR, STACK_COST},
+    instance::{Instance, Step},
+    limits::MAX_RUNS,
+    pool::{Pool, State, Total},
+    run::Run,
+    variables::is_stateful,
 };
 
 /// The functions that a script may define.
@@ -38,39 +46,48 @@ impl Callback {
 /// What the programs of one workload on one thread share.
 #[derive(Default)]
 pub struct Engine {
-    runs: Cell<usize>,
-    /// The idle instances beyond the first of each program.
-    spares: Cell<usize>,
-    /// The bytes of all instances beyond their floors.
-    memory: Cell<usize>,
-    /// All bytes of all instances.
-    footprint: Cell<usize>,
-    meter: Option<Box<dyn Fn(usize)>>,
+    memory: Rc<Total>,
 }
 
 impl Engine {
-    /// Returns an engine that tells `meter` the bytes of all its instances, running or idle, after each time slice.
+    /// Returns an engine that tells `meter` the bytes of all its Lua states, running or idle, after each time slice.
     #[must_use]
     pub fn metered(meter: impl Fn(usize) + 'static) -> Self {
-        Self { meter: Some(Box::new(meter)), ..Self::default() }
+        Self { memory: Rc::new(Total { meter: Some(Box::new(meter)), ..Total::default() }) }
     }
 }
 
-/// A script with its idle instances.
+/// A script with its Lua states.
 pub struct Program {
-    engine: Rc<Engine>,
     source: Arc<str>,
-    /// The one that was used last is used next, so that a script with few requests sees one set of global variables.
-    idle: RefCell<Vec<(Rc<Accounted>, Stack)>>,
+    pool: Pool,
+    open_runs: Cell<usize>,
     /// The callbacks that the script is known not to define.
     missing: RefCell<Vec<Callback>>,
+}
+
+/// The right of a run to compute in its state.
+struct Turn<'a> {
+    stack: MutexGuard<'a, Option<Stack>>,
+    growth: Option<MutexGuard<'a, ()>>,
+    /// The bytes to which the run may let the state grow.
+    ceiling: usize,
+}
+
+impl<'a> Turn<'a> {
+    /// `None`: the run is abandoned.
+    async fn wait(state: &'a State, run: &Run) -> Option<Self> {
+        let stack = run.unless_abandoned(state.stack.lock()).await?;
+        Some(Self { stack, growth: None, ceiling: state.instance.lua.used_memory().saturating_add(run.limits.memory) })
+    }
 }
 
 impl Program {
     /// Returns a program that is compiled when it first runs.
     #[must_use]
     pub fn new(engine: &Rc<Engine>, source: Arc<str>) -> Rc<Self> {
-        Rc::new(Self { engine: Rc::clone(engine), source, idle: RefCell::default(), missing: RefCell::default() })
+        let pool = Pool::new(&engine.memory, is_stateful(&source));
+        Rc::new(Self { source, pool, open_runs: Cell::new(0), missing: RefCell::default() })
     }
 
     /// Returns false if the script is known not to define a callback.
@@ -79,172 +96,134 @@ impl Program {
         !self.missing.borrow().contains(&callback)
     }
 
-    /// Calls a function of the script, if it has that. Dropping the future stops the script.
+    /// Calls a function of the script, if it has that.
+    ///
+    /// Other runs may wait for this one, so the future must be polled whenever it is woken. Dropping it stops the script at
+    /// any instruction, whereas [`Host::is_abandoned`] stops it where its variables are consistent.
     ///
     /// # Errors
     /// Fails if the script raises an error or exceeds a limit.
     pub async fn run(self: Rc<Self>, callback: Callback, host: Rc<dyn Host>) -> Result<(), Failure> {
-        let (instance, stack) = self.take_instance()?;
-        let execution = Rc::clone(&instance.own.execution);
+        let _open = OpenRun::new(&self)?;
+        let run = Run::new(host);
+        let state = self.pool.state_for(&run)?;
+        let Some(mut turn) = Turn::wait(&state, &run).await else { return Ok(()) };
+        loop {
+            let step = self.compute(callback, &state, &run, &mut turn).await;
+            if step != Ok(Step::Waiting) {
+                run.coroutine.take();
+                self.pool.clean_up(&state, &run, step == Err(Failure::Memory));
+                return step.map(drop);
+            }
+            let mut waiting = pin!(run.complete_wait());
+            // As in Envoy, no other run comes between a question and an answer that is already there.
+            match poll_fn(|context| Poll::Ready(waiting.as_mut().poll(context))).await {
+                Poll::Ready(Some(())) => continue,
+                Poll::Ready(None) => return Ok(()),
+                Poll::Pending => drop(turn),
+            }
+            let Some(()) = waiting.await else { return Ok(()) };
+            let Some(next) = Turn::wait(&state, &run).await else { return Ok(()) };
+            turn = next;
+        }
+    }
+
+    /// Runs the script in time slices, until it waits or ends.
+    async fn compute<'a>(
+        self: &'a Rc<Self>,
+        callback: Callback,
+        state: &Rc<State>,
+        run: &Rc<Run>,
+        turn: &mut Turn<'a>,
+    ) -> Result<Step, Failure> {
+        let stack = turn.stack.take().or_else(Stack::new).ok_or(Failure::Overflow)?;
+        let execution: &Execution = &state.instance.execution;
         let function = {
-            let program = Rc::clone(&self);
-            let instance = Rc::clone(&instance);
-            move || program.call(&instance.own, callback)
+            let program = Rc::clone(self);
+            let state = Rc::clone(state);
+            let run = Rc::clone(run);
+            move || program.advance(callback, &state.instance, &run)
         };
-        let mut run = Run::new(&instance, Fiber::new(stack, Rc::clone(&execution.suspender), function));
-        execution.begin(host);
+        let fiber = Fiber::new(stack, Rc::clone(&execution.suspender), function);
+        let mut computation = Computation { execution, fiber: Some(fiber) };
+        execution.enter(run);
         let returned = loop {
-            instance.limit_memory()?;
-            let Some(progress) = run.fiber.as_mut().map(Fiber::resume) else { return Ok(()) };
-            instance.count_memory();
+            state.limit_memory(turn.ceiling)?;
+            let Some(progress) = computation.fiber.as_mut().map(Fiber::resume) else { return Ok(Step::Ended) };
+            state.count_memory();
             match progress {
                 Progress::Suspended(suspension) => suspension.await,
                 Progress::Returned(result) => break result,
             }
+            if turn.growth.is_none() && state.competes_for_memory() {
+                turn.growth = Some(self.pool.growth.lock().await);
+            }
         };
-        let result = match execution.end() {
-            Some(Stop::Failed(failure)) => Err(failure),
-            Some(Stop::Finished | Stop::Cancelled) => Ok(()),
-            None => returned,
-        };
-        // A script that was interrupted at an arbitrary instruction may have left its global variables half changed.
-        if matches!(result, Ok(()) | Err(Failure::Error(_)))
-            && let Some(fiber) = run.fiber.take()
-        {
-            self.keep(Rc::clone(&instance), fiber.into_stack());
+        *turn.stack = computation.fiber.take().map(Fiber::into_stack);
+        if returned == Ok(Step::Waiting) {
+            execution.stop_clocks(run);
         }
-        result
+        match execution.leave() {
+            Some(Stop::Failed(failure)) => Err(failure),
+            Some(Stop::Finished | Stop::Cancelled) => Ok(Step::Ended),
+            None => returned,
+        }
     }
 
     /// Runs on the fiber.
-    fn call(&self, instance: &Instance, callback: Callback) -> Result<(), Failure> {
-        instance.load(&self.source)?;
-        let Some(function) = instance.function(callback.name()) else {
-            let missing = Callback::ALL.into_iter().filter(|one| instance.function(one.name()).is_none());
-            self.missing.replace(missing.collect());
-            return Ok(());
-        };
-        instance.call(&function)
+    fn advance(&self, callback: Callback, instance: &Instance, run: &Run) -> Result<Step, Failure> {
+        if run.coroutine.borrow().is_none() {
+            instance.load(&self.source)?;
+            // The request that happens to be the first gets as much time as the others.
+            run.renew();
+            let Some(function) = instance.function(callback.name())? else {
+                let missing = Callback::ALL.into_iter().filter(|one| matches!(instance.function(one.name()), Ok(None)));
+                self.missing.replace(missing.collect());
+                return Ok(Step::Ended);
+            };
+            instance.begin(run, function)?;
+        }
+        instance.resume(run)
     }
+}
 
-    fn take_instance(&self) -> Result<(Rc<Accounted>, Stack), Failure> {
-        let engine = &self.engine;
-        if engine.runs.get() >= MAX_RUNS {
+/// One of the [`MAX_RUNS`] of a program.
+struct OpenRun<'a>(&'a Program);
+
+impl<'a> OpenRun<'a> {
+    fn new(program: &'a Program) -> Result<Self, Failure> {
+        if program.open_runs.get() >= MAX_RUNS {
             return Err(Failure::Overflow);
         }
-        let mut idle = self.idle.borrow_mut();
-        if let Some(instance) = idle.pop() {
-            engine.spares.set(engine.spares.get() - usize::from(!idle.is_empty()));
-            return Ok(instance);
-        }
-        let stack = Stack::new().ok_or(Failure::Overflow)?;
-        let own = Instance::new().map_err(|error| Failure::Load(error.to_string()))?;
-        Ok((
-            Rc::new(Accounted { own, engine: Rc::clone(engine), counted: Cell::new(0), footprint: Cell::new(0) }),
-            stack,
-        ))
-    }
-
-    /// Keeps an instance for the next run, unless it takes memory that others may need.
-    fn keep(&self, instance: Rc<Accounted>, stack: Stack) {
-        let engine = &self.engine;
-        let mut idle = self.idle.borrow_mut();
-        let is_spare = !idle.is_empty();
-        let is_large = instance.counted.get() > 0;
-        let is_wanted = if is_spare { engine.spares.get() < MAX_SPARES && !is_large } else { instance.fits() };
-        if is_wanted {
-            engine.spares.set(engine.spares.get() + usize::from(is_spare));
-            idle.push((instance, stack));
-        }
+        program.open_runs.set(program.open_runs.get() + 1);
+        Ok(Self(program))
     }
 }
 
-impl Drop for Program {
+impl Drop for OpenRun<'_> {
     fn drop(&mut self) {
-        let spares = self.idle.get_mut().len().saturating_sub(1);
-        self.engine.spares.set(self.engine.spares.get() - spares);
+        self.0.open_runs.set(self.0.open_runs.get() - 1);
+        self.0.pool.shrink();
     }
 }
 
-/// An instance whose memory counts against the budget of its engine.
-struct Accounted {
-    own: Instance,
-    engine: Rc<Engine>,
-    /// Its part of the engine's memory.
-    counted: Cell<usize>,
-    /// Its part of the engine's footprint.
-    footprint: Cell<usize>,
-}
-
-impl Accounted {
-    /// Lets the instance grow into what the others have left. None of them runs until this one is counted again.
-    fn limit_memory(&self) -> Result<(), Failure> {
-        let of_others = self.engine.memory.get() - self.counted.get();
-        let limit = (MEMORY_FLOOR + MEMORY_BUDGET.saturating_sub(of_others)).min(MAX_MEMORY);
-        let Instance { execution, lua, .. } = &self.own;
-        execution.set_memory_limit(lua, limit).map_err(|error| Failure::Load(error.to_string()))
-    }
-
-    fn count_memory(&self) {
-        let heap = self.own.execution.memory(&self.own.lua);
-        self.count(heap.saturating_sub(MEMORY_FLOOR), heap + STACK_COST);
-    }
-
-    fn count(&self, bytes: usize, footprint: usize) {
-        let engine = &self.engine;
-        engine.memory.set(engine.memory.get() - self.counted.replace(bytes) + bytes);
-        engine.footprint.set(engine.footprint.get() - self.footprint.replace(footprint) + footprint);
-        if let Some(meter) = &engine.meter {
-            meter(engine.footprint.get());
-        }
-    }
-
-    /// Returns true if the instance is small enough to be kept, perhaps after a collection.
-    fn fits(&self) -> bool {
-        let is_small = || self.counted.get() <= MAX_RETAINED && self.engine.memory.get() <= MEMORY_BUDGET / 2;
-        if self.counted.get() == 0 || is_small() {
-            return true;
-        }
-        let is_collected = self.own.execution.collect_garbage(&self.own.lua).is_ok();
-        self.count_memory();
-        is_collected && (self.counted.get() == 0 || is_small())
-    }
-}
-
-impl Drop for Accounted {
-    fn drop(&mut self) {
-        self.count(0, 0);
-    }
-}
-
-/// One of the [`MAX_RUNS`].
-struct Run<'a> {
-    instance: &'a Accounted,
+/// A run while it is on the fiber of its state.
+struct Computation<'a> {
+    execution: &'a Execution,
     /// `None`: its stack has been taken back.
-    fiber: Option<Fiber<Result<(), Failure>>>,
+    fiber: Option<Fiber<Result<Step, Failure>>>,
 }
 
-impl<'a> Run<'a> {
-    fn new(instance: &'a Accounted, fiber: Fiber<Result<(), Failure>>) -> Self {
-        let runs = &instance.engine.runs;
-        runs.set(runs.get() + 1);
-        Self { instance, fiber: Some(fiber) }
-    }
-}
-
-impl Drop for Run<'_> {
+impl Drop for Computation<'_> {
     /// Lets a suspended script unwind by an error of Lua. The fiber would do that by a panic, which mlua catches.
     fn drop(&mut self) {
-        let execution = &self.instance.own.execution;
         if let Some(fiber) = &mut self.fiber {
             // A stopped script cannot wait again, so one round is enough.
             while !fiber.has_returned() {
-                execution.stop(Stop::Cancelled);
+                self.execution.stop(Stop::Cancelled);
                 fiber.resume();
             }
         }
-        execution.end();
-        let runs = &self.instance.engine.runs;
-        runs.set(runs.get() - 1);
+        self.execution.leave();
     }
 }

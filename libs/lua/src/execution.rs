@@ -1,4 +1,4 @@
-//! The state of the run that an instance is in: its host, the time and memory that it has used, and whether it must stop.
+//! The run that computes in an instance: the time and memory that it uses, and whether it must stop.
 //!
 //! A stop is final. Every later check raises it again, and the sandbox lets no `pcall` swallow it.
 
@@ -12,9 +12,10 @@ use mlua::Lua;
 
 use crate::{
     failure::Failure,
-    fiber::Suspender,
-    host::{Ended, Host},
-    limits::{MAX_CALLS, MAX_STACK_DEPTH, MAX_TIME, TIME_SLICE},
+    fiber::{Suspender, Suspension},
+    host::Host,
+    limits::{MAX_STACK_DEPTH, TIME_SLICE},
+    run::Run,
 };
 
 /// Bytes of garbage that are worth a full collection.
@@ -33,14 +34,12 @@ pub(crate) enum Stop {
 /// What the callbacks of an instance share with the loop that drives it.
 pub(crate) struct Execution {
     pub(crate) suspender: Rc<Suspender>,
-    /// `None`: the instance is idle.
-    host: RefCell<Option<Rc<dyn Host>>>,
+    /// `None`: no run computes.
+    run: RefCell<Option<Rc<Run>>>,
     stop: RefCell<Option<Stop>>,
-    slice_began: Cell<Instant>,
+    slice_end: Cell<Instant>,
     /// The CPU time of the thread when the run last went on. It takes a system call, so it is read only for a long run.
     cpu_mark: Cell<Option<Duration>>,
-    time_used: Cell<Duration>,
-    calls: Cell<u32>,
     memory_limit: Cell<usize>,
     /// Bytes that functions of the library hold outside of Lua.
     scratch: Cell<usize>,
@@ -52,12 +51,10 @@ impl Execution {
     pub(crate) fn new() -> Rc<Self> {
         Rc::new(Self {
             suspender: Rc::default(),
-            host: RefCell::default(),
+            run: RefCell::default(),
             stop: RefCell::default(),
-            slice_began: Cell::new(Instant::now()),
+            slice_end: Cell::new(Instant::now()),
             cpu_mark: Cell::default(),
-            time_used: Cell::default(),
-            calls: Cell::default(),
             memory_limit: Cell::default(),
             scratch: Cell::default(),
             live: Cell::default(),
@@ -70,34 +67,48 @@ impl Execution {
         Ok(Rc::clone(&own))
     }
 
-    pub(crate) fn begin(&self, host: Rc<dyn Host>) {
-        self.host.replace(Some(host));
-        self.slice_began.set(Instant::now());
-        self.renew();
+    /// Makes a run the one that computes.
+    pub(crate) fn enter(&self, run: &Rc<Run>) {
+        self.run.replace(Some(Rc::clone(run)));
+        self.start_clocks(run);
     }
 
-    /// Ends the run, and returns why it was stopped.
-    pub(crate) fn end(&self) -> Option<Stop> {
-        self.host.take();
+    /// Frees the instance for other runs, and returns why this one was stopped.
+    pub(crate) fn leave(&self) -> Option<Stop> {
+        self.run.take();
         self.stop.take()
     }
 
-    /// Gives the run its whole time and all its calls again.
-    pub(crate) fn renew(&self) {
-        self.time_used.take();
-        self.calls.take();
-        self.cpu_mark.take();
+    /// The slice goes on where it was. A new one would let a script that waits for nothing in a loop run for ever.
+    fn start_clocks(&self, run: &Run) {
+        self.slice_end.set(Instant::now() + TIME_SLICE.saturating_sub(run.slice_used.get()));
+        self.cpu_mark.set((!run.time_used.get().is_zero()).then(cpu_time));
+    }
+
+    pub(crate) fn stop_clocks(&self, run: &Run) {
+        run.slice_used.set(TIME_SLICE.saturating_sub(self.slice_end.get().saturating_duration_since(Instant::now())));
+        if let Some(mark) = self.cpu_mark.take() {
+            run.time_used.set(run.time_used.get() + cpu_time().saturating_sub(mark));
+        }
+    }
+
+    pub(crate) fn run(&self) -> mlua::Result<Rc<Run>> {
+        self.check_stop()?;
+        self.run.borrow().clone().ok_or_else(|| mlua::Error::runtime("object used outside of proper scope"))
     }
 
     pub(crate) fn host(&self) -> mlua::Result<Rc<dyn Host>> {
-        self.check_stop()?;
-        self.host.borrow().clone().ok_or_else(|| mlua::Error::runtime("object used outside of proper scope"))
+        Ok(Rc::clone(&self.run()?.host))
     }
 
     /// Stops the run, and returns the error that unwinds the script. The first reason counts.
     pub(crate) fn stop(&self, reason: Stop) -> mlua::Error {
         self.stop.borrow_mut().get_or_insert(reason);
         stopped()
+    }
+
+    pub(crate) fn stop_reason(&self) -> Option<Stop> {
+        self.stop.borrow().clone()
     }
 
     pub(crate) fn check_stop(&self) -> mlua::Result<()> {
@@ -112,21 +123,25 @@ impl Execution {
         }
         // LuaJIT paces its collector by objects and not by bytes, and does not collect when an allocation fails. A few large
         // strings of garbage would take the script to its limit.
-        let live = self.live.get();
+        let used = lua.used_memory();
+        let live = self.live.get().min(used);
+        self.live.set(live);
         let room = self.memory_limit.get().saturating_sub(live);
-        if lua.used_memory() > live + live.max(MIN_GARBAGE).min(room / 2) {
+        if used > live + live.max(MIN_GARBAGE).min(room / 2) {
             self.collect_garbage(lua)?;
         }
-        if self.slice_began.get().elapsed() < TIME_SLICE {
+        if Instant::now() < self.slice_end.get() {
             return Ok(());
         }
+        let run = self.run()?;
         // The first slice counts as a whole one, because the clock on the wall also runs while the kernel throttles the container.
-        self.time_used.set(self.time_used.get().max(TIME_SLICE));
-        if self.time_used.get() > MAX_TIME {
+        run.time_used.set(run.time_used.get().max(TIME_SLICE));
+        if run.is_out_of_time() {
             return Err(self.stop(Stop::Failed(Failure::Time)));
         }
-        self.wait(async |host| host.pause().await)?;
-        self.slice_began.set(Instant::now());
+        let host = Rc::clone(&run.host);
+        self.suspend(&run, Box::pin(async move { host.pause().await }))?;
+        self.slice_end.set(Instant::now() + TIME_SLICE);
         Ok(())
     }
 
@@ -136,36 +151,12 @@ impl Execution {
         Ok(())
     }
 
-    /// Suspends the run until `work` is complete.
-    pub(crate) fn wait<T: 'static>(&self, work: impl AsyncFnOnce(Rc<dyn Host>) -> T + 'static) -> mlua::Result<T> {
-        let host = self.host()?;
-        let result = Rc::new(Cell::new(None));
-        let place = Rc::clone(&result);
-        if let Some(mark) = self.cpu_mark.get() {
-            self.time_used.set(self.time_used.get() + cpu_time().saturating_sub(mark));
-        }
-        let suspended = Instant::now();
-        self.suspender.suspend(Box::pin(async move { place.set(Some(work(host).await)) }));
-        // The slice goes on where it was. A new one would let a script that waits for nothing in a loop run for ever.
-        self.slice_began.set(self.slice_began.get() + suspended.elapsed());
-        self.cpu_mark.set((!self.time_used.get().is_zero()).then(cpu_time));
-        result.take().ok_or_else(|| self.stop(Stop::Cancelled))
-    }
-
-    /// Does the same for a part of the body, and stops the run if the message has ended.
-    pub(crate) fn wait_for_body(
-        &self,
-        work: impl AsyncFnOnce(Rc<dyn Host>) -> Result<bool, Ended> + 'static,
-    ) -> mlua::Result<bool> {
-        self.wait(work)?.map_err(|Ended| self.stop(Stop::Finished))
-    }
-
-    pub(crate) fn count_call(&self) -> mlua::Result<()> {
-        self.calls.set(self.calls.get().saturating_add(1));
-        if self.calls.get() > MAX_CALLS {
-            return Err(mlua::Error::runtime(format!("a script may make {MAX_CALLS} calls for one message")));
-        }
-        Ok(())
+    /// Suspends the run, which keeps the instance meanwhile.
+    pub(crate) fn suspend(&self, run: &Run, until: Suspension) -> mlua::Result<()> {
+        self.stop_clocks(run);
+        self.suspender.suspend(until);
+        self.start_clocks(run);
+        self.check_stop()
     }
 
     pub(crate) fn set_memory_limit(&self, lua: &Lua, bytes: usize) -> mlua::Result<()> {

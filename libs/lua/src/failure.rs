@@ -1,6 +1,6 @@
 //! How a run can fail, and the texts of Lua's errors.
 
-use crate::limits::{MAX_MEMORY, MAX_RUNS, MAX_TIME};
+use crate::limits::MAX_RUNS;
 
 /// The name of a script in Lua's messages, which begin with it and the line.
 pub(crate) const CHUNK_NAME: &str = "script";
@@ -16,17 +16,17 @@ pub enum Failure {
     /// The code outside the functions has raised an error.
     #[error("it does not load: {0}")]
     Load(String),
-    /// It has exceeded [`MAX_TIME`].
-    #[error("it has used more than {} ms of CPU time", MAX_TIME.as_millis())]
+    /// It has exceeded its CPU time.
+    #[error("it has used up its CPU time")]
     Time,
-    /// It has exceeded [`MAX_MEMORY`], or what the other instances have left.
-    #[error("it is out of memory; the limit is {} MiB, and less while other scripts take much", MAX_MEMORY >> 20)]
+    /// It has exceeded its memory, or what the other runs have left.
+    #[error("it is out of memory")]
     Memory,
     /// It has exhausted its stack.
     #[error("its calls are nested too deeply")]
     Stack,
     /// There is no room for a further run.
-    #[error("too many scripts are running; the limit is {MAX_RUNS} for each worker")]
+    #[error("too many of its requests are open; the limit is {MAX_RUNS} for each worker")]
     Overflow,
 }
 
@@ -67,7 +67,7 @@ impl From<mlua::Error> for Failure {
 fn is_out_of_memory(error: &mlua::Error) -> bool {
     match error {
         mlua::Error::CallbackError { cause, .. } => is_out_of_memory(cause),
-        _ => matches!(error, mlua::Error::MemoryError(_)),
+        _ => matches!(error, mlua::Error::MemoryError(_) | mlua::Error::StackError),
     }
 }
 

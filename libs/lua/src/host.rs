@@ -5,6 +5,8 @@ use std::{pin::Pin, time::Duration};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
+use crate::limits::Limits;
+
 /// Something that a script waits for.
 pub type Wait<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
@@ -84,6 +86,30 @@ pub trait Host {
 
     /// Completes when the other work of the thread has had its turn.
     fn pause(&self) -> Wait<'_, ()>;
+
+    /// Returns the limits of the run.
+    fn limits(&self) -> Limits {
+        Limits::default()
+    }
+
+    /// Returns true if nobody waits for the run any more. The run then ends as soon as it is polled while it waits.
+    fn is_abandoned(&self) -> bool {
+        false
+    }
+
+    /// Returns the subject of the client's certificate, if the client has shown one.
+    fn peer_subject(&self) -> Option<Subject> {
+        None
+    }
+}
+
+/// The parts of a certificate's subject that scripts can read, without escapes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Subject {
+    /// The common name, which is empty if there is none.
+    pub common_name: String,
+    /// The organizations, in the order of the certificate.
+    pub organizations: Vec<String>,
 }
 
 /// The message cannot go on, and the host knows why. The script ends there.
@@ -138,6 +164,8 @@ pub struct Call {
     pub timeout: Option<Duration>,
     /// True if the script does not wait for the response.
     pub is_asynchronous: bool,
+    /// Whether its span is sampled. `None`: as that of the script's request.
+    pub is_sampled: Option<bool>,
 }
 
 /// The levels of Envoy's log.

@@ -5,18 +5,20 @@
 //!  Engine ─► Program ─► Instance ─► envoy_on_request(handle) ─► api ─► Host
 //!  a thread  a script   a Lua state        on a fiber                  the proxy
 //! ```
-//! A *run* is one call of `envoy_on_request` or `envoy_on_response`. It has an instance to itself until it ends, and runs
-//! on a stack of its own. So it can be suspended anywhere: while it waits for a body or a call, and whenever it has used up
-//! a time slice. An instance that has hit a limit is dropped, and no other request notices.
+//! A *run* is one call of `envoy_on_request` or `envoy_on_response`. It is a coroutine, which yields the instance to other
+//! runs while it waits for a body or a call. Between these waits it has the instance to itself, and computes on a fiber. So
+//! it can be suspended anywhere for the thread's other work, whenever it has used up a time slice.
 //!
 //! The crate knows Envoy's API, but neither HTTP nor the mesh. What a script may change or call is up to the [`Host`].
 //!
 //! | module | purpose |
 //! | --- | --- |
 //! | [`check`] | finds syntax errors and uses of what is not offered, without running a script |
-//! | `engine` | the programs of one thread, their idle instances, and the loop of a run |
+//! | `engine` | the programs of one thread, and the loop of a run |
+//! | `pool` | the Lua states of a script, and their memory |
+//! | `variables`, `tokens` | finds out whether a script needs all its runs in one state |
 //! | `instance`, `sandbox` | a Lua state with a script, and the standard library that it gets |
-//! | `execution` | the state of a run: its time, its stack, and why it must stop |
+//! | `run`, `execution` | what a run has used and waits for, and the checks while it computes |
 //! | `fiber` | a stack on which a run can be suspended |
 //! | `address_space` | keeps the heap at the addresses that LuaJIT can use |
 //! | `api` | the objects of Envoy's API |
@@ -36,11 +38,14 @@ mod host;
 mod instance;
 pub mod limits;
 mod pattern;
+mod pool;
+mod run;
 mod sandbox;
 mod tokens;
+mod variables;
 
 pub use self::{
     engine::{Callback, Engine, Program},
     failure::Failure,
-    host::{Call, Change, Ended, Host, LogLevel, Message, Property, Section, Wait},
+    host::{Call, Change, Ended, Host, LogLevel, Message, Property, Section, Subject, Wait},
 };

@@ -66,10 +66,24 @@ impl UserData for Tls {
         for (name, property) in TLS_TIMES {
             methods.add_method(name, move |lua, _, ()| Ok(text(lua, property)?.parse().unwrap_or(0.0)));
         }
+        methods.add_method("parsedSubjectPeerCertificate", |lua, _, ()| {
+            Ok(host(lua)?.peer_subject().map(|_| PeerSubject))
+        });
         // A handshake with a certificate that is not valid fails, so both mean the same.
         for name in ["peerCertificatePresented", "peerCertificateValidated"] {
             methods.add_method(name, |lua, _, ()| Ok(host(lua)?.property(Property::PeerSha256).is_some()));
         }
+    }
+}
+
+struct PeerSubject;
+
+impl UserData for PeerSubject {
+    fn add_methods<M: UserDataMethods<Self>>(methods: &mut M) {
+        methods.add_method("commonName", |lua, _, ()| Ok(host(lua)?.peer_subject().unwrap_or_default().common_name));
+        methods.add_method("organizationName", |lua, _, ()| {
+            Ok(host(lua)?.peer_subject().unwrap_or_default().organizations)
+        });
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     body,
     connection::{Connection, StreamInfo},
     headers::HeaderMap,
-    host, http_call, metadata,
+    host, http_call, metadata, waiting,
 };
 use crate::{
     execution::{Execution, Stop},
@@ -43,22 +43,27 @@ pub(super) fn create(lua: &Lua) -> mlua::Result<AnyUserData> {
     let headers: Function = constant.call(HeaderMap(Section::Headers))?;
     let stream_info: Function = constant.call(StreamInfo)?;
     let connection: Function = constant.call(Connection)?;
+    let waiting = waiting::Methods::new(lua)?;
+    let whole_body =
+        waiting.create(lua, |lua, (_, always_wraps): (AnyUserData, bool)| body::whole(lua, always_wraps))?;
+    let body_chunks: Function = constant.call(waiting.create(lua, |lua, ()| body::next_chunk(lua))?)?;
+    let trailers = waiting.create(lua, |lua, ()| body::trailers(lua))?;
+    let call = waiting.create(lua, http_call::call)?;
     lua.register_userdata_type::<Handle>(|registry| {
         registry.add_field("headers", headers);
         registry.add_field("streamInfo", stream_info);
         registry.add_field("connection", connection);
+        registry.add_field("body", whole_body);
+        registry.add_field("bodyChunks", body_chunks);
+        registry.add_field("trailers", trailers);
+        registry.add_field("httpCall", call);
         add_methods(registry);
     })?;
     lua.create_any_userdata(Handle)
 }
 
 fn add_methods(methods: &mut impl UserDataMethods<Handle>) {
-    methods.add_method("body", |lua, _, always_wraps: bool| body::whole(lua, always_wraps));
-    methods.add_method("bodyChunks", |lua, _, ()| lua.create_function(|lua, ()| body::next_chunk(lua)));
-    methods
-        .add_method("trailers", |lua, _, ()| Ok(body::skip_to_trailers(lua)?.then_some(HeaderMap(Section::Trailers))));
     methods.add_method("respond", |lua, _, (headers, body)| respond(lua, &headers, body));
-    methods.add_method("httpCall", |lua, _, arguments| http_call::call(lua, arguments));
     // No patch that gives a route metadata is translated, so no route has any.
     methods.add_method("metadata", |lua, _, ()| metadata::constant(lua, &Map::new()));
     methods.add_method("filterContext", |lua, _, ()| metadata::constant(lua, &host(lua)?.filter_context()));

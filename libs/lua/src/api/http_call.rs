@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mlua::{FromLua, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value};
+use mlua::{AnyUserData, FromLua, Lua, LuaString, Table, Value};
 
-use super::headers::lower_case;
+use super::{
+    headers::lower_case,
+    waiting::{Awaited, then},
+};
 use crate::{
     execution::Execution,
     host::{Call, Message},
@@ -15,18 +18,20 @@ use crate::{
 const MAX_FIELD_BYTES: usize = 96 << 10;
 const FIELD_OVERHEAD: usize = 32;
 
-/// The cluster, the headers, the body, and either a table of options or the timeout and whether the call is asynchronous.
-type Arguments = (String, Table, Option<LuaString>, Value, bool);
+/// The handle, the cluster, the headers, the body, and either a table of options or the timeout and whether the call is
+/// asynchronous.
+type Arguments = (AnyUserData, String, Table, Option<LuaString>, Value, bool);
 
 #[derive(Default)]
 struct Options {
     timeout_ms: f64,
     is_asynchronous: bool,
+    is_sampled: Option<bool>,
     returns_duplicate_headers: bool,
 }
 
-pub(super) fn call(lua: &Lua, arguments: Arguments) -> mlua::Result<MultiValue> {
-    let (cluster, headers, body, timeout_or_options, is_asynchronous) = arguments;
+pub(super) fn call(lua: &Lua, arguments: Arguments) -> mlua::Result<Awaited> {
+    let (_, cluster, headers, body, timeout_or_options, is_asynchronous) = arguments;
     let options = match timeout_or_options {
         Value::Table(table) => options(&table)?,
         timeout => Options { timeout_ms: f64::from_lua(timeout, lua)?, is_asynchronous, ..Options::default() },
@@ -38,16 +43,19 @@ pub(super) fn call(lua: &Lua, arguments: Arguments) -> mlua::Result<MultiValue> 
         return Err(mlua::Error::runtime("http call headers must include ':path', ':method', and ':authority'"));
     }
     let execution = Execution::of(lua)?;
-    execution.count_call()?;
+    execution.run()?.count_call()?;
     let timeout = Some(timeout).filter(|timeout| !timeout.is_zero());
-    let call = Call { cluster, request, timeout, is_asynchronous: options.is_asynchronous };
+    let call =
+        Call { cluster, request, timeout, is_asynchronous: options.is_asynchronous, is_sampled: options.is_sampled };
     let Some(response) = execution.host()?.call(call).map_err(mlua::Error::runtime)? else {
-        return Ok(MultiValue::new());
+        return Ok(None);
     };
-    let response = execution.wait(async |_| response.await)?;
-    let headers = header_table(lua, &response, options.returns_duplicate_headers)?;
-    let body = (!response.body.is_empty()).then(|| lua.create_string(&response.body)).transpose()?;
-    (headers, body).into_lua_multi(lua)
+    Ok(then(response, move |lua, response: Message| {
+        Execution::of(lua)?.run()?.allow_for_body(response.body.len());
+        let headers = header_table(lua, &response, options.returns_duplicate_headers)?;
+        let body = (!response.body.is_empty()).then(|| lua.create_string(&response.body)).transpose()?;
+        Ok((headers, body))
+    }))
 }
 
 fn options(table: &Table) -> mlua::Result<Options> {
@@ -58,8 +66,9 @@ fn options(table: &Table) -> mlua::Result<Options> {
             "timeout_ms" => options.timeout_ms = table.raw_get(name)?,
             "asynchronous" => options.is_asynchronous = table.raw_get(name)?,
             "return_duplicate_headers" => options.returns_duplicate_headers = table.raw_get(name)?,
-            // A call has no span, and gets no `x-forwarded-for`.
-            "trace_sampled" | "send_xff" => {}
+            "trace_sampled" => options.is_sampled = Some(table.raw_get(name)?),
+            // A call gets no `x-forwarded-for`.
+            "send_xff" => {}
             _ => return Err(mlua::Error::runtime(format!("\"{name}\" is not valid key for httpCall() options"))),
         }
     }

@@ -30,11 +30,10 @@ const MISSING_LIBRARIES: [&str; 4] = ["ffi", "io", "jit", "package"];
 const MISSING_FUNCTIONS: [&str; 3] = ["dofile", "loadfile", "newproxy"];
 const OS_FUNCTIONS: [&str; 5] = ["clock", "date", "difftime", "getenv", "time"];
 /// The methods of Envoy's objects that are not offered, each with what to use in its place.
-const MISSING_METHODS: [(&[&str], &str); 6] = [
+const MISSING_METHODS: [(&[&str], &str); 5] = [
     (&["importPublicKey", "verifySignature"], "let a RequestAuthentication verify tokens"),
     (&["setUpstreamOverrideHost"], "set a header, and route by it in a VirtualService"),
     (&["stats"], "set dynamic metadata, and use it as a tag in a Telemetry"),
-    (&["parsedSubjectPeerCertificate"], "use subjectPeerCertificate"),
     (
         &["connectionStreamInfo", "drainConnectionUponCompletion", "dynamicTypedMetadata", "filterState", "route"],
         OTHER_METHODS,
@@ -54,6 +53,9 @@ const MISSING_METHODS: [(&[&str], &str); 6] = [
         OTHER_METHODS,
     ),
 ];
+/// The headers by which a script steers Envoy's router, and which the proxy does not read.
+const ROUTER_HEADERS: [&str; 4] =
+    ["x-envoy-max-retries", "x-envoy-retry-grpc-on", "x-envoy-retry-on", "x-envoy-upstream-rq-per-try-timeout-ms"];
 const OTHER_METHODS: &str = "docs/traffic/lua.md lists those that are";
 const SANDBOX: &str = "a script has no files, sockets or processes; use httpCall to ask a service";
 /// Characters of a name that a message quotes.
@@ -100,11 +102,30 @@ pub fn warnings(source: &str) -> Vec<Fault> {
         Some(format!("`{written}` is not Lua 5.1, so Envoy may refuse the script; write `{usual}`"))
     });
     faults.extend(unportable.take(1));
+    let unread = script.find(|_, tokens| match tokens {
+        [Word("add" | "replace"), Symbol("("), Text(name), ..] => {
+            let header = ROUTER_HEADERS.iter().find(|header| header.eq_ignore_ascii_case(name))?;
+            Some(format!("the proxy does not read {header}; set retries in a VirtualService"))
+        }
+        _ => None,
+    });
+    faults.extend(unread.take(1));
     if !script.tokens.iter().any(|token| matches!(token, Word(name) | Text(name) if names.contains(name))) {
         let reason = format!("the script has no effect; define the function {}", names.join(" or "));
         faults.push(Fault { line: None, reason });
     }
     faults
+}
+
+/// Returns true if a script may answer requests itself, as one that guards a service does. It need not be valid.
+#[must_use]
+pub fn may_respond(source: &str) -> bool {
+    // Tokens would not do, because a stray quote hides the rest of a script from them.
+    let mut code = source.lines().filter(|line| !line.trim_start().starts_with("--"));
+    code.any(|line| {
+        let mut before_each = line.match_indices("respond").filter_map(|(start, _)| line.get(..start));
+        before_each.any(|before| before.trim_end().ends_with([':', '.']))
+    })
 }
 
 /// Returns the clusters that are written as the first argument of `httpCall`, each with its line.
@@ -126,22 +147,19 @@ pub fn strings(source: &str) -> impl Iterator<Item = &str> {
 struct Script<'a> {
     tokens: Vec<Token<'a>>,
     lines: Vec<usize>,
-    /// The variables, functions and fields that it defines or tests for.
+    /// The variables and functions that it defines or tests for.
     defined: BTreeSet<&'a str>,
+    /// The fields and methods that it defines or tests for.
+    fields: BTreeSet<&'a str>,
 }
 
 impl<'a> Script<'a> {
     fn new(source: &'a str) -> Self {
         let (tokens, lines): (Vec<_>, Vec<_>) = tokens(source).into_iter().unzip();
-        let defined = (0..tokens.len()).filter_map(|at| match tokens.get(at..)? {
-            [Word("function"), Word(_), Symbol("." | ":"), Word(name), ..]
-            | [Word("local" | "function"), Word(name), ..]
-            | [Word(name), Symbol("=" | "," | ")"), ..] => Some(*name),
-            // Libraries ask whether something exists before they use it.
-            [Word(name), Word("and" | "then"), ..] => Some(*name),
-            _ => None,
-        });
-        Self { defined: defined.collect(), tokens, lines }
+        let suffixes = || (0..tokens.len()).filter_map(|at| tokens.get(at..));
+        let defined = suffixes().flat_map(variables_defined_by).collect();
+        let fields = suffixes().filter_map(field_defined_by).collect();
+        Self { tokens, lines, defined, fields }
     }
 
     /// Asks `judge` at each token, with the token before and with all tokens from there.
@@ -153,12 +171,12 @@ impl<'a> Script<'a> {
     }
 
     fn why_unavailable(&self, before: Option<&Token<'a>>, tokens: &[Token<'a>]) -> Option<String> {
-        if let [Symbol(":"), Word(method), Symbol("("), ..] = tokens {
+        if let [Symbol(":"), Word(method), Symbol("(" | "{") | Text(_), ..] = tokens {
             let (_, remedy) = MISSING_METHODS.iter().find(|(names, _)| names.contains(method))?;
-            return (!self.defined.contains(method)).then(|| format!("the method {method} is not offered; {remedy}"));
+            return (!self.fields.contains(method)).then(|| format!("the method {method} is not offered; {remedy}"));
         }
         let is_field = matches!(before, Some(Symbol("." | ":")));
-        match tokens {
+        match tokens.strip_prefix(&[Word("_G"), Symbol(".")]).unwrap_or(tokens) {
             _ if is_field => None,
             [Word("require"), Symbol("("), Text(name), ..] | [Word("require"), Text(name), ..] => {
                 let reason =
@@ -166,14 +184,52 @@ impl<'a> Script<'a> {
                 (!LIBRARIES.contains(name)).then(reason)
             }
             [Word(name), ..] if self.defined.contains(name) => None,
-            [Word(library), Symbol("."), Word(field), ..] if is_missing(library, field) => {
+            [Word(library), Symbol("."), Word(field), ..] | [Word(library), Symbol("["), Text(field), ..]
+                if is_missing(library, field) =>
+            {
                 Some(format!("{library}.{} is not offered, because {SANDBOX}", printable(field, MAX_NAME)))
             }
-            [Word(name), Symbol("("), ..] if MISSING_FUNCTIONS.contains(name) => {
+            [Word(name), ..] if MISSING_FUNCTIONS.contains(name) => {
                 Some(format!("{name} is not offered, because {SANDBOX}"))
             }
             _ => None,
         }
+    }
+}
+
+/// Returns the variables that the first tokens define, or ask for as libraries do before they use something.
+fn variables_defined_by<'a>(tokens: &[Token<'a>]) -> Vec<&'a str> {
+    let mut list = match tokens {
+        // `local io = io` only gives the missing library a shorter way.
+        [Word("local"), Word(name), Symbol("="), Word(value), ..] | [Word(name), Symbol("="), Word(value), ..]
+            if name == value =>
+        {
+            return vec![];
+        }
+        [Word(name), Symbol("=" | "==" | "~") | Word("and" | "or" | "then"), ..]
+        | [Word(name), Symbol(","), Word(_), Symbol("="), ..]
+        | [Word("type"), Symbol("("), Word(name), Symbol(")"), ..] => return vec![*name],
+        [Word("local" | "for"), list @ ..] => list,
+        [Word("function"), rest @ ..] => {
+            let head = rest.iter().take_while(|token| !matches!(token, Symbol(")") | Word("function")));
+            return head.filter_map(|token| if let Word(name) = token { Some(*name) } else { None }).collect();
+        }
+        _ => return vec![],
+    };
+    let mut names = vec![];
+    while let [Word(name), rest @ ..] = list {
+        names.push(*name);
+        list = rest.strip_prefix(&[Symbol(",")]).unwrap_or_default();
+    }
+    names
+}
+
+fn field_defined_by<'a>(tokens: &[Token<'a>]) -> Option<&'a str> {
+    match tokens {
+        [Word("function"), Word(_), Symbol("." | ":"), Word(name), ..]
+        | [Symbol("." | "{" | ","), Word(name), Symbol("="), ..]
+        | [Symbol("."), Word(name), Symbol("==" | "~" | ")") | Word("and" | "then"), ..] => Some(*name),
+        _ => None,
     }
 }
 

@@ -31,6 +31,12 @@ fn what_the_sandbox_lacks_is_found_with_its_line() {
         ("local file = io.open('/etc/hosts')", "io.open"),
         ("a = 'b' .. os.execute('id')", "os.execute"),
         ("dofile('a')", "dofile"),
+        ("library = (loadfile 'a')()", "loadfile"),
+        ("pcall(dofile, 'a')", "dofile"),
+        ("local read = loadfile", "loadfile"),
+        ("local io = io; io['open'] 'a'", "io.open"),
+        ("_G.os.execute 'a'", "os.execute"),
+        ("local stats = handle:stats()", "stats"),
         ("handle:verifySignature('sha256', key)", "verifySignature"),
     ] {
         let fault = unavailable(&format!("-- io.open()\n{source}")).expect(source);
@@ -76,4 +82,14 @@ fn an_operator_that_lua_lacks_gets_a_warning() {
         assert!(fault.line == Some(2) && fault.reason.ends_with(remedy), "{fault}");
     }
     assert_eq!(of("a ~= '!=' --[[ || ]]"), []);
+}
+
+#[test]
+fn an_invisible_character_is_refused_outside_strings_and_comments() {
+    for (stray, name) in [('\u{a0}', "U+00A0"), ('\u{200b}', "U+200B"), ('\u{3000}', "U+3000"), ('\u{feff}', "U+FEFF")]
+    {
+        let fault = syntax(&format!("local a\n{stray}handle:respond()")).unwrap_err();
+        assert!(fault.line == Some(2) && fault.reason.contains(name), "{fault}");
+        assert_eq!(syntax(&format!("größe = '{stray}' -- {stray}")), Ok(()));
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    future::{pending, poll_fn, ready},
+    future::{poll_fn, ready},
     pin::Pin,
     rc::Rc,
     task::{Context, Poll, Waker},
@@ -14,12 +14,14 @@ use isthmus_lua::{
 };
 use serde_json::{Map, Value};
 
-/// Each header of its request has the value `input`. Its calls never return.
+/// Each header of its request has the value `input`. Its calls return once `answers_calls` is set.
 #[derive(Default)]
 pub struct Notes {
     pub input: String,
     pub log: RefCell<Vec<String>>,
     pub pauses: Cell<usize>,
+    pub answers_calls: Rc<Cell<bool>>,
+    pub is_abandoned: Cell<bool>,
 }
 
 impl Host for Notes {
@@ -68,7 +70,10 @@ impl Host for Notes {
     }
 
     fn call(&self, _: Call) -> Result<Option<Wait<'static, Message>>, String> {
-        Ok(Some(Box::pin(pending())))
+        let answers = Rc::clone(&self.answers_calls);
+        Ok(Some(Box::pin(poll_fn(
+            move |_| if answers.get() { Poll::Ready(Message::default()) } else { Poll::Pending },
+        ))))
     }
 
     fn property(&self, _: Property) -> Option<String> {
@@ -95,6 +100,10 @@ impl Host for Notes {
         self.log.borrow_mut().push(String::from_utf8_lossy(text).into());
     }
 
+    fn is_abandoned(&self) -> bool {
+        self.is_abandoned.get()
+    }
+
     fn pause(&self) -> Wait<'_, ()> {
         self.pauses.set(self.pauses.get() + 1);
         let mut is_over = false;
@@ -102,7 +111,7 @@ impl Host for Notes {
     }
 }
 
-/// A call that the host never answers.
+/// A call that the host does not answer by itself.
 pub const ENDLESS_CALL: &str =
     "handle:httpCall('a', {[':method'] = 'GET', [':path'] = '/', [':authority'] = 'a'}, nil, 0)";
 

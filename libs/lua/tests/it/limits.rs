@@ -28,10 +28,15 @@ const ENDLESS: [&str; 14] = [
 fn an_endless_script_lets_others_run_meanwhile_and_is_stopped() {
     for endless in ENDLESS {
         let program = program(&format!("if input == 'bad' then {endless} end; print('done')"));
+        Run::new(&program, "good").finish().unwrap();
         let mut bad = Run::new(&program, "bad");
         assert!(bad.poll().is_pending(), "{endless}");
-        assert_eq!(Run::new(&program, "good").finish().as_deref(), Ok("done"), "{endless}");
+        // With `load` a script counts as stateful, so its runs take turns.
+        if !endless.contains("load(") {
+            assert_eq!(Run::new(&program, "good").finish().as_deref(), Ok("done"), "{endless}");
+        }
         assert_eq!(bad.finish(), Err(Failure::Time), "{endless}");
+        assert_eq!(Run::new(&program, "good").finish().as_deref(), Ok("done"), "{endless}");
     }
 }
 
@@ -57,21 +62,29 @@ fn garbage_does_not_count_against_the_limit() {
 #[test]
 fn a_leak_fails_no_run_because_its_instance_is_replaced() {
     let program = program("leak = leak or {}; leak[#leak + 1] = string.rep('a', 2^20) .. #leak; print(#leak)");
-    let sizes: Vec<usize> = (0..40).map(|_| Run::new(&program, "").finish().unwrap().parse().unwrap()).collect();
-    assert_eq!(sizes[..3], [1, 2, 3]);
-    assert!(sizes.iter().all(|size| *size < 10), "{sizes:?}");
+    let logs: Vec<_> = (0..60).map(|_| Run::new(&program, "").finish().unwrap()).collect();
+    assert_eq!(logs[..3], ["1", "2", "3"]);
+    let reset = logs.iter().position(|log| log.contains("are reset")).unwrap();
+    assert_eq!(logs[reset + 1], "1");
 }
 
 #[test]
-fn runs_that_hold_all_memory_leave_enough_for_a_small_one() {
-    let program = program(&format!("if input ~= '' then local held = string.rep(input, 2^23); {ENDLESS_CALL} end"));
-    let mut holders: Vec<_> = (0..24).map(|_| Run::new(&program, "a")).collect();
+fn runs_that_hold_all_memory_of_their_script_leave_enough_for_a_small_run_and_for_other_scripts() {
+    let source = format!(
+        "function envoy_on_request(handle) local input = handle:headers():get('input')
+            if input ~= '' then local held = string.rep(input, 2^22); {ENDLESS_CALL} end
+        end"
+    );
+    let engine = Rc::new(Engine::default());
+    let program = Program::new(&engine, source.as_str().into());
+    let mut holders: Vec<_> = (10..34).map(|number| Run::new(&program, &number.to_string())).collect();
     let results: Vec<_> = holders.iter_mut().map(Run::settle).collect();
     assert!(results[0].is_pending());
     assert_eq!(results[23], Poll::Ready(Err(Failure::Memory)));
     assert!(Run::new(&program, "").finish().is_ok());
+    assert!(Run::new(&Program::new(&engine, source.into()), "ab").settle().is_pending());
     drop(holders);
-    assert!(Run::new(&program, "a").settle().is_pending());
+    assert!(Run::new(&program, "ab").settle().is_pending());
 }
 
 #[test]
@@ -123,10 +136,10 @@ fn a_dropped_run_ends_even_if_its_script_catches_errors() {
 }
 
 #[test]
-fn open_runs_are_limited_and_do_not_share_global_variables() {
-    let program = program(&format!("print(seen); seen = input; if input == 'wait' then {ENDLESS_CALL} end"));
+fn open_runs_are_limited() {
+    let program = program(&format!("if input == 'wait' then {ENDLESS_CALL} end"));
     let mut waiting: Vec<_> = (0..MAX_RUNS).map(|_| Run::new(&program, "wait")).collect();
-    assert!(waiting.iter_mut().all(|run| run.settle().is_pending() && *run.notes.log.borrow() == ["nil"]));
+    assert!(waiting.iter_mut().all(|run| run.settle().is_pending()));
     assert_eq!(Run::new(&program, "").finish(), Err(Failure::Overflow));
     waiting.pop();
     assert!(Run::new(&program, "").finish().is_ok());
@@ -145,7 +158,7 @@ fn the_meter_counts_waiting_and_idle_instances_until_they_are_dropped() {
     let of_waiting = bytes.get();
     assert!(of_waiting > 1 << 20);
     Run::new(&program, "").finish().unwrap();
-    assert!(bytes.get() > of_waiting + (1 << 20));
+    assert!(bytes.get() < of_waiting + (1 << 20), "both runs have the same state");
     drop(waiting);
     drop(program);
     assert_eq!(bytes.get(), 0);

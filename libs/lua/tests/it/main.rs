@@ -5,3 +5,4 @@ mod host;
 mod limits;
 mod patterns;
 mod sandbox;
+mod variables;
