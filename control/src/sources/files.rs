@@ -213,14 +213,20 @@ fn parse_changed_file(
     objects::parse_changed(file, text, (last_valid, objects)).map(Arc::new)
 }
 
-/// Parses the last valid text of a file. Up to release 0.2.0, a faulty Lua script made only its EnvoyFilter void, so that
-/// text may have one. The file's other objects must not vanish with the upgrade.
+/// Parses the last valid text of a file. Earlier releases accepted some Lua scripts that are refused now, so that text may
+/// have one. The file's other objects must not vanish with the upgrade.
 fn parse_saved_file(file: &str, text: &str) -> Result<Arc<Objects>, Vec<Diagnostic>> {
     parse_file(file, text).or_else(|errors| {
-        if !errors.iter().all(|error| error.field.starts_with("spec.configPatches[")) {
+        if !errors
+            .iter()
+            .all(|error| error.field.starts_with("spec.configPatches[") || error.field.starts_with("spec.lua"))
+        {
             return Err(errors);
         }
-        Ok(Arc::new(parse_documents(file, text).into_iter().flatten().map(Arc::new).collect()))
+        let guards = recover_policies(text).into_iter().filter(|object| object.source.is_partial);
+        let mut objects: Vec<_> = parse_documents(file, text).into_iter().flatten().chain(guards).collect();
+        objects.sort_by_key(|object| object.line);
+        Ok(Arc::new(objects.into_iter().map(Arc::new).collect()))
     })
 }
 

@@ -1,7 +1,7 @@
 //! Keeps the security policies of a rejected file from being lost with it.
 //!
 //! A policy that the last valid version of any file has stays as it is there. A new one takes effect if it is valid
-//! itself, and otherwise denies what it selects.
+//! itself, and otherwise denies what it selects. An object whose script may answer requests counts as a policy.
 //!
 //! The constraints of FailoverPolicies are kept too, and those of an edit are added to the last valid version.
 
@@ -72,10 +72,12 @@ impl RejectedPolicies {
 }
 
 fn policies(objects: &Objects) -> impl Iterator<Item = &Object> {
-    objects
-        .iter()
-        .map(AsRef::as_ref)
-        .filter(|object| matches!(object.body, Body::Security(_) | Body::FailoverPolicy(_)))
+    objects.iter().map(AsRef::as_ref).filter(|object| {
+        matches!(
+            object.body,
+            Body::Security(_) | Body::FailoverPolicy(_) | Body::EnvoyFilter(_) | Body::TrafficExtension(_)
+        )
+    })
 }
 
 /// Tightens the constraints of a FailoverPolicy by those of its rejected version. `written` is by identity.

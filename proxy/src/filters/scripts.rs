@@ -19,11 +19,13 @@ mod head;
 mod host;
 mod log;
 
-use std::{future::poll_fn, rc::Rc, task::Poll};
+use std::{future::poll_fn, pin::Pin, rc::Rc, task::Poll};
 
+use isthmus_core::model::filter::ScriptLimits;
 use isthmus_http::{Body, Request, Response, StatusCode};
-use isthmus_lua::{Callback, Failure, Host};
+use isthmus_lua::{Callback, Failure, Host, Wait};
 use serde_json::{Map, Value};
+use tokio::sync::oneshot;
 
 pub(crate) use self::{context::Context, ending::Reply, head::fit_framing};
 use self::{ending::Ending, head::Head, host::ScriptHost};
@@ -36,6 +38,7 @@ pub(crate) struct Selected {
     /// The position of its filter in the chain.
     pub(crate) filter: usize,
     pub(crate) filter_context: Option<Rc<Map<String, Value>>>,
+    pub(crate) limits: ScriptLimits,
 }
 
 /// What a script has changed in a request.
@@ -88,18 +91,43 @@ pub(crate) async fn on_response(context: &Rc<Context>, script: &Selected, respon
     }
 }
 
-/// Runs a script until it ends or lets the head go on. In that case the returned body runs the rest of it.
+/// Runs a script until it ends or lets the head go on. In that case the returned body passes through the rest of it.
 async fn run(host: &Rc<ScriptHost>, script: &Selected, callback: Callback) -> Result<Body, Ending> {
     let mut running = Box::pin(Rc::clone(host).run(Rc::clone(&script.program), callback));
-    let result: Option<Result<(), Failure>> = poll_fn(|task| match running.as_mut().poll(task) {
-        Poll::Pending if host.is_streaming() => Poll::Ready(None),
-        polled => polled.map(Some),
+    if let Poll::Ready(result) = poll_fn(|task| Poll::Ready(running.as_mut().poll(task))).await {
+        host.conclude(result)?;
+        return Ok(host.final_body());
+    }
+    let mut conclusion = detach(Rc::clone(host), running);
+    let concluded = poll_fn(|task| match host.poll_streaming(task) {
+        Poll::Ready(()) => Poll::Ready(None),
+        Poll::Pending => Pin::new(&mut conclusion).poll(task).map(Some),
     })
     .await;
-    let Some(result) = result else {
-        let own = Rc::clone(host);
-        return host.streamed_body(Box::pin(async move { own.conclude(running.await).is_ok() }));
+    let Some(concluded) = concluded else {
+        return host.streamed_body(Box::pin(async move { matches!(conclusion.await, Ok(Ok(()))) }));
     };
-    host.conclude(result)?;
+    concluded.unwrap_or(Err(Ending::FAILED))?;
     Ok(host.final_body())
+}
+
+/// Moves a run to a task of its own. Other requests may wait for its Lua state, so it must not depend on a client that
+/// stops reading. Dropping the receiver abandons the run.
+fn detach(
+    host: Rc<ScriptHost>,
+    mut running: Wait<'static, Result<(), Failure>>,
+) -> oneshot::Receiver<Result<(), Ending>> {
+    let (mut sender, receiver) = oneshot::channel();
+    isthmus_http::task::spawn(async move {
+        let result = poll_fn(|task| {
+            if !host.is_abandoned() && sender.poll_closed(task).is_ready() {
+                host.abandon();
+            }
+            running.as_mut().poll(task)
+        })
+        .await;
+        // Nobody receives the conclusion of an abandoned run.
+        let _ = sender.send(host.conclude(result));
+    });
+    receiver
 }

@@ -34,7 +34,7 @@ use crate::{
     worker::Worker,
 };
 
-/// The header by which an application replaces the timeout of the route, in milliseconds. 0: no limit.
+/// The header by which an application or a script replaces the timeout of the route, in milliseconds. 0: no limit.
 const TIMEOUT_HEADER: &str = "x-envoy-upstream-rq-timeout-ms";
 
 static DEFAULT_RETRIES: Retries = Retries::DEFAULT;
@@ -186,7 +186,7 @@ impl<'a> SelectedRoute<'a> {
         outcome
     }
 
-    /// Returns the timeout of a request. The client of an ingress cannot change it.
+    /// Returns the timeout of a request. An ingress has removed the header of its client, so only its filters change it.
     fn timeout(&self, request: &mut Request) -> Option<Duration> {
         let of_route = self.matched.and_then(|(matched, _)| matched.route.timeout);
         if !request.head.headers.contains(TIMEOUT_HEADER) {
@@ -194,9 +194,7 @@ impl<'a> SelectedRoute<'a> {
         }
         let requested = request.head.headers.text_of(TIMEOUT_HEADER).parse::<u32>().ok();
         Rc::make_mut(&mut request.head).headers.remove(TIMEOUT_HEADER);
-        let is_at_ingress = self.called.is_none();
         match requested {
-            Some(_) if is_at_ingress => of_route,
             Some(0) => None,
             Some(millis) => Some(Duration::from_millis(millis.into())),
             None => of_route,

@@ -155,7 +155,7 @@ impl Record {
         })
     }
 
-    fn certificate(&self) -> Option<&PeerCertificate> {
+    pub(crate) fn certificate(&self) -> Option<&PeerCertificate> {
         self.details.downstream.as_ref()?.certificate.as_deref()
     }
 

@@ -21,6 +21,10 @@ impl PeerCertificate {
 
     /// Returns a field, unless the certificate lacks it.
     pub(super) fn value(&self, field: CertificateField) -> Option<Value<'_>> {
-        self.parsed.get_or_init(|| ClientCertificate::parse(&self.der).map(Box::new)).as_ref()?.value(field)
+        self.parsed()?.value(field)
+    }
+
+    pub(crate) fn parsed(&self) -> Option<&ClientCertificate> {
+        self.parsed.get_or_init(|| ClientCertificate::parse(&self.der).map(Box::new)).as_deref()
     }
 }

@@ -4,9 +4,10 @@ use std::{rc::Rc, sync::Arc};
 
 use arc_swap::{ArcSwap, Cache};
 use isthmus_core::telemetry::{effective::LogOutput, metrics::MetricOverrides, provider::Protocol, trace_context};
-use isthmus_http::RequestHead;
+use isthmus_http::{Headers, RequestHead};
 
 use super::{
+    call_span::{CallSpan, TracedCall, remove_trace_headers},
     details::Workload,
     encode,
     outputs::{Outputs, Settings},
@@ -60,10 +61,25 @@ impl Signals {
         }
         let trace = settings.spans.as_ref().and_then(|output| Trace::start(output, headers));
         if settings.removes_trace_headers {
-            headers
-                .retain(|name, _| !trace_context::HEADERS.iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes())));
+            remove_trace_headers(headers);
         }
         trace
+    }
+
+    /// Gives the call of a script its trace headers. `record` is that of its request. Returns its span if it is sampled.
+    pub(crate) fn start_call(
+        &mut self,
+        record: &Record,
+        call: &TracedCall<'_>,
+        headers: &mut Headers,
+    ) -> Option<CallSpan> {
+        let settings = current(&mut self.settings, record.reporter);
+        let resource = || span::resource(record, &self.workload);
+        let span = CallSpan::start(settings.spans.as_ref()?, record.details.trace.as_deref(), call, headers, resource);
+        if settings.removes_trace_headers {
+            remove_trace_headers(headers);
+        }
+        span
     }
 
     /// Reports a request or connection that has ended.

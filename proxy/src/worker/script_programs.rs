@@ -99,7 +99,9 @@ impl Programs {
     ) -> Result<(), Failure> {
         if script.fallback.get().is_none() {
             let result = Rc::clone(&script.current).run(callback, Rc::clone(&host)).await;
-            if matches!(result, Ok(()) | Err(Failure::Error(_))) && !script.has_loaded.replace(true) {
+            // An abandoned run may have ended before the script had loaded.
+            let has_loaded = matches!(result, Ok(()) | Err(Failure::Error(_))) && !host.is_abandoned();
+            if has_loaded && !script.has_loaded.replace(true) {
                 self.versions.note_loaded(&script.source);
             }
             // An exceeded limit does not count, because clients could bring an earlier version back by their load.

@@ -110,6 +110,7 @@ mod tests {
                 placement: placement.clone(),
                 source: Some(Arc::clone(source)),
                 named_sources: BTreeMap::new(),
+                limits: Default::default(),
             })),
             is_fallback: false,
         };

@@ -177,8 +177,13 @@ async fn a_pod_that_fails_declines_requests_and_its_neighbour_on_the_node_takes_
 /// Returns a script that answers all inbound requests with 418.
 fn script(namespace: Option<&str>) -> Resource {
     let source = "function envoy_on_request(handle) handle:respond({[':status'] = 418}) end";
-    let script =
-        Script { name: "a".into(), placement: Placement::Last, source: Some(source.into()), named_sources: [].into() };
+    let script = Script {
+        name: "a".into(),
+        placement: Placement::Last,
+        source: Some(source.into()),
+        named_sources: [].into(),
+        limits: Default::default(),
+    };
     let filter = Filter {
         origin: "a".into(),
         labels: [].into(),

@@ -7,7 +7,10 @@ use serde::Serialize;
 
 use crate::{
     compile::{DENIAL_CONSEQUENCE, finding::Kind},
-    resource::{ObjectError, istio::security},
+    resource::{
+        ObjectError,
+        istio::{script::GUARD_CONSEQUENCE, security},
+    },
 };
 
 /// How serious a message is.
@@ -137,10 +140,10 @@ impl Message {
         Self { file, line, field, level: Level::Error, code, object, reason, is_advice: false }
     }
 
-    /// Returns true if it is about a refused EnvoyFilter with an authorizer, in whose place proxies deny requests.
+    /// Returns true if it is about a refused authorizer or script, in whose place proxies deny requests.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        self.reason.ends_with(DENIAL_CONSEQUENCE)
+        self.reason.ends_with(DENIAL_CONSEQUENCE) || self.reason.ends_with(GUARD_CONSEQUENCE)
     }
 
     /// Returns object, field and reason.

@@ -41,13 +41,16 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             Body::RateLimit(spec) => (Some(own), Ok(rate_limit::filters(located, spec))),
             Body::EnvoyFilter(spec) => {
                 let compiled = envoy_filter::filters(located, spec, &called_clusters, &mut output.findings);
-                ((!roots.contains(own)).then_some(own), compiled.map(scripts::with_fallbacks))
+                (
+                    (!roots.contains(own)).then_some(own),
+                    compiled.and_then(|filters| scripts::complete(located, filters)),
+                )
             }
             Body::TrafficExtension(spec) => {
                 let compiled = traffic_extension::filters(located, spec, sources.objects, &mut output.findings);
                 // A target is in the object's own namespace, also if that is a root namespace.
                 let is_for_all = roots.contains(own) && spec.target_refs.is_empty();
-                ((!is_for_all).then_some(own), Ok(scripts::with_fallbacks(compiled)))
+                ((!is_for_all).then_some(own), scripts::complete(located, compiled))
             }
             _ => continue,
         };

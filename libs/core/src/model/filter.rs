@@ -17,7 +17,7 @@ pub use self::{
         Bucket, Descriptor, DescriptorEntry, DescriptorRule, FailureMode, GlobalLimit, Limit, LocalLimit, QuotaHeaders,
         Rejection, Sharing,
     },
-    script::{AddedCluster, ExtensionPhase, Placement, RouteScript, RouteSource, Script},
+    script::{AddedCluster, ExtensionPhase, Placement, RouteScript, RouteSource, Script, ScriptLimits},
 };
 use super::{DirectResponse, HeaderOperations, StringMatch, is_default};
 use crate::{

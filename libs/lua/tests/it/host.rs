@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use isthmus_lua::{
     Call, Callback, Change, Ended, Engine, Failure, Host, LogLevel, Message, Program, Property, Section, Wait,
+    limits::Limits,
 };
 use serde_json::{Map, Value};
 
@@ -21,6 +22,7 @@ pub struct Notes {
     pub log: RefCell<Vec<String>>,
     pub pauses: Cell<usize>,
     pub answers_calls: Rc<Cell<bool>>,
+    pub limits: Cell<Limits>,
     pub is_abandoned: Cell<bool>,
 }
 
@@ -98,6 +100,10 @@ impl Host for Notes {
 
     fn log(&self, _: LogLevel, text: &[u8]) {
         self.log.borrow_mut().push(String::from_utf8_lossy(text).into());
+    }
+
+    fn limits(&self) -> Limits {
+        self.limits.get()
     }
 
     fn is_abandoned(&self) -> bool {

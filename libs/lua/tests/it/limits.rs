@@ -1,8 +1,11 @@
 //! A script harms only its own run.
 
-use std::{cell::Cell, rc::Rc, task::Poll};
+use std::{cell::Cell, rc::Rc, task::Poll, time::Duration};
 
-use isthmus_lua::{Engine, Failure, Program, limits::MAX_RUNS};
+use isthmus_lua::{
+    Engine, Failure, Program,
+    limits::{Limits, MAX_RUNS},
+};
 
 use crate::host::{ENDLESS_CALL, Run, program, run};
 
@@ -162,4 +165,13 @@ fn the_meter_counts_waiting_and_idle_instances_until_they_are_dropped() {
     drop(waiting);
     drop(program);
     assert_eq!(bytes.get(), 0);
+}
+
+#[test]
+fn a_host_can_raise_the_limits() {
+    for demanding in ["local began = os.clock(); while os.clock() < began + 0.4 do end", "string.rep('a', 40 * 2^20)"] {
+        let run = Run::new(&program(demanding), "");
+        run.notes.limits.set(Limits { time: Duration::from_secs(60), memory: 128 << 20 });
+        assert_eq!(run.finish().as_deref(), Ok(""), "{demanding}");
+    }
 }

@@ -4,7 +4,7 @@ use std::{rc::Rc, sync::Arc};
 
 use futures_util::future::LocalBoxFuture;
 use isthmus_core::{
-    model::filter::{Action, Direction, Script},
+    model::filter::{Action, Direction, Script, ScriptLimits},
     request::{
         authorization::Claims,
         filter::{Arrival, Chain, Phase, RouteId, Step, code},
@@ -173,7 +173,7 @@ impl<'a> Progress<'a> {
         };
         self.selected.push(selected.clone());
         let changes = scripts::on_request(context, &selected, request).await.map_err(|reply| {
-            // Its state is gone. Loading it again for the response would only repeat the failure, or the work.
+            // Running it for the response might only repeat the failure, such as that of loading it.
             if reply.is_failure() {
                 self.selected.pop();
             }
@@ -225,14 +225,22 @@ impl<'a> Progress<'a> {
         }
         let chain = self.entry.chain;
         let programs = self.worker.programs();
+        let ports = [self.entry.arrival.port, self.entry.arrival.target_port];
+        let of_listener = chain.connection_settings(&ports, "").buffer_limit;
+        let limits = ScriptLimits { body: script.limits.body.max(of_listener), ..script.limits };
         if !chain.steps_need_route {
-            return Some(Selected { program: programs.program(script.source.as_ref()?), filter, filter_context: None });
+            return Some(Selected {
+                program: programs.program(script.source.as_ref()?),
+                filter,
+                filter_context: None,
+                limits,
+            });
         }
         let location = self.locate(&request.head);
         let selected = self.position(&location).describe(self.worker, request, |call| {
             let code = code(script, &chain.applicable(call), call, location.virtual_host.as_deref())?;
             let filter_context = code.context.filter(|context| !context.is_empty()).cloned().map(Rc::new);
-            Some(Selected { program: programs.program(code.source), filter, filter_context })
+            Some(Selected { program: programs.program(code.source), filter, filter_context, limits })
         });
         self.context.as_ref()?.route.replace(location.route);
         selected

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::task::AtomicWaker;
 use isthmus_http::{
     Body, BodyError, Headers,
     body::{Frame, Length, Polled, Stream},
@@ -18,9 +19,6 @@ use isthmus_lua::Wait;
 use super::log::Log;
 
 use crate::protocol::body::buffered::{Start, read_fairly, rewound};
-
-/// Bytes of a body that a script can have as a whole, which is the default of Envoy.
-pub(super) const MAX_BUFFERED: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
@@ -50,6 +48,10 @@ pub(super) struct ScriptBody {
     pub(super) trailers: RefCell<Option<Headers>>,
     /// A chunk that the script is done with, or the error of the source.
     output: RefCell<Option<Result<Bytes, BodyError>>>,
+    /// The task of the script, while it waits for its output to be taken.
+    script: AtomicWaker,
+    /// The task that waits for the head or for the output.
+    reader: AtomicWaker,
 }
 
 impl ScriptBody {
@@ -64,6 +66,8 @@ impl ScriptBody {
             is_replaced: Cell::new(false),
             trailers: RefCell::default(),
             output: RefCell::default(),
+            script: AtomicWaker::new(),
+            reader: AtomicWaker::new(),
         })
     }
 
@@ -77,6 +81,12 @@ impl ScriptBody {
 
     pub(super) fn is_streaming(&self) -> bool {
         matches!(self.mode.get(), Mode::Announced | Mode::Streaming)
+    }
+
+    /// Is ready once the script has asked for a chunk.
+    pub(super) fn poll_streaming(&self, context: &Context<'_>) -> Poll<()> {
+        self.reader.register(context.waker());
+        if self.is_streaming() { Poll::Ready(()) } else { Poll::Pending }
     }
 
     pub(super) fn is_replaced(&self) -> bool {
@@ -93,53 +103,76 @@ impl ScriptBody {
     }
 
     /// Reads the whole body, unless that has been done. Returns false if there is none.
-    pub(super) async fn read_whole(&self) -> Result<bool, Unread> {
+    pub(super) async fn read_whole(&self, limit: usize) -> Result<bool, Unread> {
         if !self.is_complete.get() {
-            if matches!(self.length, Length::Exact(bytes) if bytes > MAX_BUFFERED as u64) {
+            if matches!(self.length, Length::Exact(bytes) if bytes > limit as u64) {
                 return Err(Unread::TooLarge);
             }
             let mut rest = self.rest.replace(Body::empty());
-            let start = read_fairly(&mut rest, MAX_BUFFERED).await.map_err(|_| Unread::Broken)?;
-            if start.bytes.len() > MAX_BUFFERED {
+            let start = read_fairly(&mut rest, limit).await.map_err(|_| Unread::Broken)?;
+            if start.bytes.len() > limit {
                 return Err(Unread::TooLarge);
             }
             self.buffer.replace(start.bytes);
             self.trailers.replace(start.trailers);
             self.is_complete.set(true);
             self.mode.set(Mode::Buffered);
+            // A server of HTTP/1.1 begins to watch for the departure of its client once the body is read.
+            self.reader.wake();
         }
         Ok(self.mode.get() == Mode::Buffered || self.is_replaced.get())
     }
 
     /// Passes the current chunk on, and reads the next one. Returns false at the end, and `None` if the source has failed.
-    pub(super) async fn next_chunk(&self) -> Option<bool> {
+    pub(super) async fn next_chunk(&self, is_grpc: bool) -> Option<bool> {
+        // Envoy ends a chunked body with an empty chunk, into which scripts write what they have held back. The protocol
+        // between proxies does not tell how the application has framed a body, so all bodies without a length get that chunk.
+        let ends_with_empty_chunk = self.length == Length::Unknown && !is_grpc;
         // The last chunk stays in the buffer, because scripts replace it after their loop.
-        if self.is_complete.get() || self.rest.borrow().is_ended() {
+        if self.is_complete.get() || !ends_with_empty_chunk && self.rest.borrow().is_ended() {
             self.is_complete.set(true);
             return Some(false);
         }
+        self.pass_chunk_on().await;
+        while !self.rest.borrow().is_ended() {
+            match poll_fn(|context| self.rest.borrow_mut().poll_frame(context)).await {
+                // A script would take it for the end.
+                Some(Ok(Frame::Data(chunk))) if chunk.is_empty() => {}
+                Some(Ok(Frame::Data(chunk))) => {
+                    self.buffer.replace(chunk);
+                    return Some(true);
+                }
+                Some(Ok(Frame::Trailers(trailers))) => {
+                    self.trailers.replace(Some(trailers));
+                    break;
+                }
+                Some(Err(error)) => {
+                    self.output.replace(Some(Err(error)));
+                    return None;
+                }
+                None => break,
+            }
+        }
+        self.rest.replace(Body::empty());
+        self.is_complete.set(true);
+        Some(ends_with_empty_chunk)
+    }
+
+    /// Waits until the head and the current chunk have been taken.
+    async fn pass_chunk_on(&self) {
         if self.mode.get() == Mode::Untouched {
             self.mode.set(Mode::Announced);
         }
         self.output.replace(Some(self.buffer.take()).filter(|chunk| !chunk.is_empty()).map(Ok));
-        // This needs no waker: `Streamed` polls the script again whenever it is polled itself.
-        let is_taken = || self.mode.get() == Mode::Streaming && self.output.borrow().is_none();
-        poll_fn(|_| if is_taken() { Poll::Ready(()) } else { Poll::Pending }).await;
-        match poll_fn(|context| self.rest.borrow_mut().poll_frame(context)).await {
-            Some(Ok(Frame::Data(chunk))) => {
-                self.buffer.replace(chunk);
-                return Some(true);
+        self.reader.wake();
+        poll_fn(|context| {
+            if self.mode.get() == Mode::Streaming && self.output.borrow().is_none() {
+                return Poll::Ready(());
             }
-            Some(Ok(Frame::Trailers(trailers))) => drop(self.trailers.replace(Some(trailers))),
-            Some(Err(error)) => {
-                self.output.replace(Some(Err(error)));
-                return None;
-            }
-            None => {}
-        }
-        self.rest.replace(Body::empty());
-        self.is_complete.set(true);
-        Some(false)
+            self.script.register(context.waker());
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Returns what follows the head once the script has ended, or what remains of it after streaming.
@@ -155,7 +188,7 @@ impl ScriptBody {
         Body::from_bytes(start.bytes)
     }
 
-    /// Returns a body that runs the rest of the script, which tells whether the message may end well.
+    /// Returns a body that passes through the rest of the script, which tells whether the message may end well.
     pub(super) fn through(self: &Rc<Self>, length: Length, script: Wait<'static, bool>, log: Log) -> Body {
         let remaining = if let Length::Exact(bytes) = length { Some(bytes) } else { None };
         Body::from_stream(
@@ -183,6 +216,8 @@ enum State {
 impl Streamed {
     fn poll_script(&mut self, context: &mut Context<'_>) -> Polled {
         self.body.mode.set(Mode::Streaming);
+        self.body.reader.register(context.waker());
+        self.body.script.wake();
         if let State::Running(script) = &mut self.state
             && let Poll::Ready(may_go_on) = script.as_mut().poll(context)
         {

@@ -8,7 +8,6 @@ use isthmus_lua::{Call, Message};
 use tokio::time::timeout;
 
 use super::{
-    body::MAX_BUFFERED,
     context::Context,
     fields::{self, CONTENT_LENGTH},
     head::{parse_authority, parse_method, parse_path},
@@ -23,7 +22,7 @@ use crate::{
             route_request,
         },
     },
-    telemetry::head::is_grpc,
+    telemetry::{call_span::TracedCall, head::is_grpc},
     worker::Worker,
 };
 
@@ -57,6 +56,13 @@ pub(super) enum CallError {
 }
 
 impl CallError {
+    pub(super) fn reason(&self) -> &str {
+        match self {
+            Self::Timeout => "it has timed out",
+            Self::Failed(reason) => reason,
+        }
+    }
+
     /// Returns the response that the script gets, with Envoy's status and text.
     pub(super) fn response(&self) -> Message {
         let (status, text) = match self {
@@ -71,8 +77,12 @@ impl CallError {
 pub(super) fn prepare(
     context: &Context,
     call: Call,
+    max_body: usize,
 ) -> Result<impl Future<Output = Result<Message, CallError>> + use<>, String> {
-    let head = Rc::new(request_head(&call.request)?);
+    let mut head = request_head(&call.request)?;
+    let traced = TracedCall { cluster: &call.cluster, request: &context.request.headers, is_sampled: call.is_sampled };
+    let span = context.worker.telemetry.borrow_mut().log.start_call(&context.record, &traced, &mut head.headers);
+    let head = Rc::new(head);
     let body = isthmus_http::memory::charged(call.request.body);
     let request =
         move || Request { head: Rc::clone(&head), body: Body::from_bytes(body.clone()), exchange: Exchange::default() };
@@ -83,14 +93,24 @@ pub(super) fn prepare(
         // Envoy raises an error here, and the request then passes without the check that the call was for.
         let cluster = cluster.ok_or("no patch adds such a cluster; write outbound|PORT||HOST for a service")?;
         let (response, _guard) = send(&worker, &cluster, request).await?;
-        read(response).await
+        read(response, max_body).await
     });
     Ok(async move {
-        let Ok(result) = timeout(limit, &mut calling).await else {
-            isthmus_http::task::spawn(timeout(CONNECT_GRACE, calling));
-            return Err(CallError::Timeout);
+        let timed = timeout(limit, &mut calling).await;
+        let result: Result<Message, CallError> = match timed {
+            Ok(result) => result.map_err(CallError::Failed),
+            Err(_) => {
+                isthmus_http::task::spawn(timeout(CONNECT_GRACE, calling));
+                Err(CallError::Timeout)
+            }
         };
-        result.map_err(CallError::Failed)
+        if let Some(mut span) = span {
+            span.finish(match &result {
+                Ok(response) => Ok(String::from_utf8_lossy(response.value(":status").unwrap_or_default()).into_owned()),
+                Err(error) => Err(error.reason().to_owned()),
+            });
+        }
+        result
     })
 }
 
@@ -135,10 +155,12 @@ async fn send(
     Ok((outcome.response.map_err(|_| outcome.detail)?, outcome.guard))
 }
 
-async fn read(mut response: Response) -> Result<Message, String> {
-    let start = buffered::read(&mut response.body, MAX_BUFFERED).await.map_err(|error| error.to_string())?;
-    if start.bytes.len() > MAX_BUFFERED {
-        return Err(format!("its response has more than {} MiB", MAX_BUFFERED >> 20));
+async fn read(mut response: Response, max_body: usize) -> Result<Message, String> {
+    let start = buffered::read(&mut response.body, max_body).await.map_err(|error| error.to_string())?;
+    if start.bytes.len() > max_body {
+        return Err(format!(
+            "its response has more than {max_body} bytes; raise the annotation isthmus.dev/scriptBodyLimit"
+        ));
     }
     let status = (":status".to_owned(), response.status.as_str().into());
     let fields = std::iter::once(status).chain(fields::listed(&response.headers)).collect();

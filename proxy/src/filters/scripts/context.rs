@@ -27,7 +27,7 @@ pub(crate) struct Context {
     pub(crate) request: Rc<RequestHead>,
     /// `http` or `https`.
     pub(super) scheme: &'static str,
-    record: Record,
+    pub(super) record: Record,
     /// The name of the route that the request has so far.
     pub(crate) route: RefCell<String>,
     /// The claims of the token that is the request's identity, once that is verified.

@@ -3,34 +3,47 @@
 use std::{
     cell::{Cell, Ref, RefCell},
     rc::Rc,
+    task::{self, Poll},
 };
 
 use bytes::Bytes;
+use isthmus_core::model::filter::ScriptLimits;
 use isthmus_http::{Body, Headers, RequestHead, Response, StatusCode, body::Length};
-use isthmus_lua::{Call, Callback, Change, Ended, Failure, Host, LogLevel, Message, Property, Section, Wait};
+use isthmus_lua::{
+    Call, Callback, Change, Ended, Failure, Host, LogLevel, Message, Property, Section, Subject, Wait,
+    limits::{Limits, MAX_MEMORY, MAX_TIME},
+};
 use serde_json::{Map, Value};
 use tokio::time::timeout;
 
 use super::{
     Changes, Selected,
-    body::{MAX_BUFFERED, ScriptBody, Unread},
-    call::{self, CallError},
+    body::{ScriptBody, Unread},
+    call,
     context::Context,
     ending::Ending,
     fields::{self, CONTENT_LENGTH, Refusal},
     head::{Head, parse_status},
     log::Log,
 };
-use crate::{protocol::body::buffered::READ_TIMEOUT, telemetry::head::authority, worker::script_programs::Compiled};
+use crate::{
+    protocol::body::buffered::READ_TIMEOUT,
+    telemetry::head::{authority, is_grpc},
+    worker::script_programs::Compiled,
+};
 
 /// Bytes of the fields that a script may write into one message, with 32 for each as in HTTP/2.
 const MAX_WRITTEN: usize = 256 << 10;
 const FIELD_OVERHEAD: usize = 32;
+/// The memory of a script as a multiple of its limit for a body, of which it makes several copies.
+const BODY_COPIES: usize = 8;
 
 pub(super) struct ScriptHost {
     context: Rc<Context>,
     log: Log,
     filter_context: Option<Rc<Map<String, Value>>>,
+    limits: ScriptLimits,
+    is_abandoned: Cell<bool>,
     head: RefCell<Head>,
     body: Rc<ScriptBody>,
     written: Cell<usize>,
@@ -47,6 +60,8 @@ impl ScriptHost {
             context: Rc::clone(context),
             log: Log::new(context, script.filter),
             filter_context: script.filter_context.clone(),
+            limits: script.limits,
+            is_abandoned: Cell::new(false),
             body: ScriptBody::new(body, head.switches()),
             head: RefCell::new(head),
             written: Cell::new(0),
@@ -58,6 +73,14 @@ impl ScriptHost {
 
     pub(super) fn head(&self) -> Ref<'_, Head> {
         self.head.borrow()
+    }
+
+    pub(super) fn poll_streaming(&self, task: &task::Context<'_>) -> Poll<()> {
+        self.body.poll_streaming(task)
+    }
+
+    pub(super) fn abandon(&self) {
+        self.is_abandoned.set(true);
     }
 
     pub(super) async fn run(self: Rc<Self>, script: Rc<Compiled>, callback: Callback) -> Result<(), Failure> {
@@ -76,7 +99,12 @@ impl ScriptHost {
         }
         let Err(failure) = result else { return Ok(()) };
         let goes_on = matches!(failure, Failure::Error(_));
-        self.log.failure(failure.label(), &failure, goes_on);
+        let remedy = match failure {
+            Failure::Time => "; if it is correct, raise the annotation isthmus.dev/scriptTimeLimit of its object",
+            Failure::Memory => "; if it is correct, raise the annotation isthmus.dev/scriptBodyLimit of its object",
+            _ => "",
+        };
+        self.log.failure(failure.label(), &format_args!("{failure}{remedy}"), goes_on);
         match failure {
             Failure::Error(_) => Ok(()),
             Failure::Overflow => Err(Ending::Refused(StatusCode::SERVICE_UNAVAILABLE, "lua_overflow")),
@@ -184,13 +212,13 @@ impl ScriptHost {
     async fn read_body(&self) -> Result<bool, Ending> {
         let is_request = matches!(*self.head.borrow(), Head::Request { .. });
         if !is_request {
-            return self.body.read_whole().await.map_err(|unread| match unread {
+            return self.body.read_whole(self.limits.body_bytes()).await.map_err(|unread| match unread {
                 Unread::TooLarge => self.too_large(StatusCode::INTERNAL_SERVER_ERROR, "response_payload_too_large"),
                 Unread::Broken => Ending::Refused(StatusCode::BAD_GATEWAY, "upstream_reset_after_response_started"),
             });
         }
         self.begin_request_body()?;
-        match timeout(READ_TIMEOUT, self.body.read_whole()).await {
+        match timeout(READ_TIMEOUT, self.body.read_whole(self.limits.body_bytes())).await {
             Ok(Ok(has_body)) => Ok(has_body),
             Ok(Err(Unread::TooLarge)) => {
                 Err(self.too_large(StatusCode::PAYLOAD_TOO_LARGE, "request_payload_too_large"))
@@ -202,7 +230,8 @@ impl ScriptHost {
 
     fn begin_request_body(&self) -> Result<(), Ending> {
         self.refuse_hidden_body()?;
-        let is_too_large = matches!(self.body.length(), Length::Exact(bytes) if bytes > MAX_BUFFERED as u64);
+        let is_too_large =
+            matches!(self.body.length(), Length::Exact(bytes) if bytes > self.limits.body_bytes() as u64);
         if !self.body.is_complete() && !is_too_large {
             self.head.borrow_mut().ask_for_body();
         }
@@ -219,7 +248,11 @@ impl ScriptHost {
     }
 
     fn too_large(&self, status: StatusCode, details: &'static str) -> Ending {
-        let reason = format!("it asks for a body of more than {} MiB; use bodyChunks()", MAX_BUFFERED >> 20);
+        let reason = format!(
+            "it asks for a body of more than {} bytes; use bodyChunks(), or raise the annotation \
+             isthmus.dev/scriptBodyLimit of its object",
+            self.limits.body_bytes()
+        );
         self.log.failure("body", &reason, false);
         Ending::Refused(status, details)
     }
@@ -277,7 +310,8 @@ impl Host for ScriptHost {
     fn next_chunk(&self) -> Wait<'_, Result<bool, Ended>> {
         Box::pin(async {
             self.refuse_hidden_body().map_err(|ending| self.end(ending))?;
-            self.body.next_chunk().await.ok_or_else(|| self.end(Ending::FAILED))
+            let is_grpc = is_grpc(self.head.borrow().headers());
+            self.body.next_chunk(is_grpc).await.ok_or_else(|| self.end(Ending::FAILED))
         })
     }
 
@@ -326,12 +360,12 @@ impl Host for ScriptHost {
     fn call(&self, call: Call) -> Result<Option<Wait<'static, Message>>, String> {
         let is_asynchronous = call.is_asynchronous;
         let cluster = call.cluster.clone();
-        let calling = call::prepare(&self.context, call).map_err(|reason| self.invalid(reason))?;
+        let calling =
+            call::prepare(&self.context, call, self.limits.body_bytes()).map_err(|reason| self.invalid(reason))?;
         let log = self.log.clone();
         let responding = async move {
             calling.await.unwrap_or_else(|error| {
-                let reason = if let CallError::Failed(reason) = &error { reason } else { "it has timed out" };
-                log.failed_call(&cluster, reason);
+                log.failed_call(&cluster, error.reason());
                 error.response()
             })
         };
@@ -371,5 +405,20 @@ impl Host for ScriptHost {
 
     fn pause(&self) -> Wait<'_, ()> {
         Box::pin(self.context.worker.programs().wait_for_turn())
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            time: self.limits.time.unwrap_or(MAX_TIME),
+            memory: MAX_MEMORY.max(BODY_COPIES * self.limits.body_bytes()),
+        }
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.is_abandoned.get()
+    }
+
+    fn peer_subject(&self) -> Option<Subject> {
+        Some(self.context.record.certificate()?.parsed()?.parsed_subject.clone())
     }
 }

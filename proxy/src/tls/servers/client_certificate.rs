@@ -17,6 +17,7 @@ pub(crate) struct ClientCertificate {
     /// Its alternative names, each with its type.
     pub(super) names: Vec<(&'static str, String)>,
     subject: String,
+    pub(crate) parsed_subject: isthmus_lua::Subject,
     issuer: String,
     serial: String,
     sha1: String,
@@ -35,6 +36,7 @@ impl ClientCertificate {
             key_hash: STANDARD.encode(digest(&SHA256, certificate.public_key().raw)),
             names: names.iter().flat_map(|names| &names.value.general_names).filter_map(name).collect(),
             subject: distinguished_name::text(certificate.subject()),
+            parsed_subject: distinguished_name::parsed(certificate.subject()),
             issuer: distinguished_name::text(certificate.issuer()),
             serial: hex(&certificate.serial.to_bytes_be()),
             sha1: hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),

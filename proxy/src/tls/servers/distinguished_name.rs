@@ -1,6 +1,7 @@
 //! Writes the subject or issuer of a certificate as Envoy does: by RFC 2253, with the choices of BoringSSL. Applications
 //! compare these texts with their own lists.
 
+use isthmus_lua::Subject;
 use x509_parser::{
     asn1_rs::{Any, Tag, ToDer},
     x509::{AttributeTypeAndValue, X509Name},
@@ -39,6 +40,14 @@ const SHORT_NAMES: [(&str, &str); 26] = [
 pub(super) fn text(name: &X509Name<'_>) -> String {
     let parts = name.iter().map(|part| reversed(part.iter().map(attribute), "+"));
     reversed(parts, ",")
+}
+
+/// Returns the parts that scripts can read. As in Envoy, the last of several common names counts.
+pub(super) fn parsed(name: &X509Name<'_>) -> Subject {
+    Subject {
+        common_name: name.iter_common_name().last().and_then(|part| decode(part.attr_value())).unwrap_or_default(),
+        organizations: name.iter_organization().filter_map(|part| decode(part.attr_value())).collect(),
+    }
 }
 
 fn reversed(items: impl Iterator<Item = String>, separator: &str) -> String {
@@ -109,5 +118,7 @@ mod tests {
         let wanted =
             r##"2.5.4.97=#0C026F69,CN=till\0D\0A7,OU=\#a \"q\" \\ \<b\>=\ ,O=Shops\, Inc.,L=K\C3\B6ln,ST=a\;b"##;
         assert_eq!(text(parsed.subject()), wanted);
+        let unescaped = Subject { common_name: "till\r\n7".into(), organizations: vec!["Shops, Inc.".into()] };
+        assert_eq!(super::parsed(parsed.subject()), unescaped);
     }
 }

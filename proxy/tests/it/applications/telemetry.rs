@@ -139,6 +139,8 @@ async fn the_parent_decides_on_sampling_and_the_gateways_are_between_the_sidecar
     assert!(headers["x-key"] == "hidden" && headers.contains_key("x-forwarded-client-cert"), "{headers:?}");
     assert!(!http::ok(mesh.ways.remote_client().port(15000), "/config_dump").await.unwrap().contains("hidden"));
 
+    the_call_of_a_script_is_a_child_of_its_request(&mesh).await;
+
     mesh.configure(json!([]), json!({ "tracing": [{ "disableContextPropagation": true }] })).await;
     assert!(!mesh.echo(&format!("traceparent: {unsampled}")).await.contains("traceparent"));
 }
@@ -167,6 +169,25 @@ async fn a_cancelled_request_has_spans_and_those_that_a_collector_refuses_are_co
         if metric(&text, "isthmus_proxy_telemetry_entries_total", "failed") == 3 { Ok(()) } else { Err(text) }
     })
     .await;
+}
+
+async fn the_call_of_a_script_is_a_child_of_its_request(mesh: &Mesh) {
+    let cluster = "outbound|9080||details.bookinfo.svc.clusterset.local";
+    let source = format!(
+        "function envoy_on_request(handle)
+            if not handle:headers():get('b3') then return end
+            handle:httpCall('{cluster}', {{[':method'] = 'GET', [':path'] = '/echo', [':authority'] = 'a'}}, nil, 0)
+            handle:respond({{[':status'] = 200}})
+        end"
+    );
+    let action = json!({ "script": { "name": "a", "placement": "last", "source": source, "named_sources": {} } });
+    let filter = json!({
+        "origin": "a", "labels": {}, "directions": ["outbound"], "level": "listener", "conditions": [], "action": action,
+    });
+    let resource = json!({ "kind": "filters", "namespace": null, "filters": [filter] });
+    mesh.ways.configure(&serde_json::from_value(resource).unwrap()).await;
+    mesh.echo(&format!("b3: {:016x}-{:016x}-1", 10, 8)).await;
+    assert_eq!(mesh.chain(&8u64.to_be_bytes(), 3).await[1].name, format!("async {cluster} egress"));
 }
 
 async fn spans_wait_for_a_collector_that_is_away(mesh: &Mesh) {

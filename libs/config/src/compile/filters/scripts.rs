@@ -13,7 +13,7 @@ use crate::{
         inputs::located::Located,
         script_references::Reference,
     },
-    resource::Body,
+    resource::{Body, istio::script_limits},
 };
 
 /// Returns the strings in the scripts that make calls. The name of a cluster that they call is among these.
@@ -38,8 +38,23 @@ fn add_strings<'a>(value: &'a Value, texts: &mut Vec<&'a str>) {
     }
 }
 
+/// Gives the scripts of an object their limits and their fallbacks. The error has the field and the reason of a refusal.
+pub(super) fn complete(located: &Located, mut filters: Vec<Filter>) -> Result<Vec<Filter>, (String, String)> {
+    if located.object.source.is_partial {
+        return Err(("spec".into(), "it is invalid and has no earlier version; correct its errors".into()));
+    }
+    // The parser has reported an invalid annotation, and only an analysis compiles such an object.
+    let limits = script_limits::parse(&located.object.metadata.annotations).unwrap_or_default();
+    for filter in &mut filters {
+        if let Action::Script(script) = &mut filter.action {
+            script.limits = limits;
+        }
+    }
+    Ok(with_fallbacks(filters))
+}
+
 /// Adds the changes of headers that stand in for the scripts of an object at the proxies that do not run them.
-pub(super) fn with_fallbacks(mut filters: Vec<Filter>) -> Vec<Filter> {
+fn with_fallbacks(mut filters: Vec<Filter>) -> Vec<Filter> {
     let mut fallbacks = vec![];
     let switched: BTreeSet<_> = filters.iter().filter_map(|filter| switched_name(&filter.action)).collect();
     for filter in &filters {

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::filter::{Action, Condition, Direction, Filter, Level, Placement, Property, Script};
+use isthmus_core::model::filter::{
+    Action, Condition, Direction, Filter, Level, Placement, Property, Script, ScriptLimits,
+};
 use isthmus_lua::check;
 
 use crate::{
@@ -36,6 +38,7 @@ pub(super) fn filters(
         placement: Placement::Extension { phase: spec.phase, priority: spec.priority.unwrap_or_default() },
         source: Some(lua.inline_code.as_str().into()),
         named_sources: BTreeMap::new(),
+        limits: ScriptLimits::default(),
     };
     let mut filters = vec![];
     for labels in selectors(located, spec, objects, findings) {
@@ -55,7 +58,7 @@ pub(super) fn filters(
 }
 
 /// Returns the labels of the proxies that the object is for. The pods of a Gateway have its name in a label.
-fn selectors(
+pub(super) fn selectors(
     located: &Located,
     spec: &TrafficExtensionSpec,
     objects: &LocalObjects,
@@ -87,7 +90,7 @@ fn why_without_proxies(located: &Located, target: &TargetRef, objects: &LocalObj
 }
 
 /// Returns the conditions on ports, each with its directions. A direction is there once, so no request runs the script twice.
-fn scopes(matches: &[TrafficSelector]) -> Vec<(Vec<Condition>, Vec<Direction>)> {
+pub(super) fn scopes(matches: &[TrafficSelector]) -> Vec<(Vec<Condition>, Vec<Direction>)> {
     let conditions = |excluded: WorkloadMode| {
         let of_side: Vec<_> = matches.iter().filter(|one| one.mode != excluded).collect();
         if matches.is_empty() || of_side.iter().any(|one| one.ports.is_empty()) {

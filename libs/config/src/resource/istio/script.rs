@@ -6,9 +6,29 @@ use serde_json::Value;
 /// The fields with code in Envoy's Lua filter and in its settings for routes.
 const SOURCE_FIELDS: [&str; 4] = ["inlineCode", "inline_code", "inlineString", "inline_string"];
 
+/// The end of the fault of a script that may answer requests.
+pub(crate) const GUARD_CONSEQUENCE: &str =
+    ". Unless an earlier version is in force, the requests that it guards get 403";
+
 /// Returns what keeps a script from running, with its line.
 pub(super) fn fault(source: &str) -> Option<String> {
-    check::syntax(source).err().or_else(|| check::unavailable(source)).map(|fault| fault.to_string())
+    let fault = check::syntax(source).err().or_else(|| check::unavailable(source))?;
+    Some(format!("{fault}{}", if is_guard(source) { GUARD_CONSEQUENCE } else { "" }))
+}
+
+/// Returns true if a text is a script that may answer requests. The field may be misspelt, so its name does not count.
+pub(crate) fn is_guard(text: &str) -> bool {
+    text.contains("envoy_on_request") && check::may_respond(text)
+}
+
+/// Returns true if a patch has such a script.
+pub(crate) fn has_guard(value: &Value) -> bool {
+    match value {
+        Value::String(text) => is_guard(text),
+        Value::Array(items) => items.iter().any(has_guard),
+        Value::Object(fields) => fields.values().any(has_guard),
+        _ => false,
+    }
 }
 
 /// Adds the path and the fault of each faulty script in a patch. `path` is that of `value`.

@@ -11,6 +11,7 @@ use crate::resource::{
     Body, Object,
     gateway_api::{GROUP as GATEWAY_API, Spec, route::RouteKind},
     istio::{
+        script_limits,
         security::{self, GROUP as SECURITY, SecuritySpec},
         traffic_extension::GROUP as EXTENSIONS,
     },
@@ -120,8 +121,8 @@ pub(super) fn validation_errors(object: &Object) -> Vec<(String, String)> {
         Body::ServiceEntry(spec) => spec.validation_errors(),
         Body::WorkloadEntry(spec) => spec.validation_errors(),
         Body::Sidecar(spec) => spec.validation_errors(),
-        Body::EnvoyFilter(spec) => spec.validation_errors(),
-        Body::TrafficExtension(spec) => spec.validation_errors(&object.metadata.namespace),
+        Body::EnvoyFilter(spec) => with_script_limits(object, spec.validation_errors()),
+        Body::TrafficExtension(spec) => with_script_limits(object, spec.validation_errors(&object.metadata.namespace)),
         Body::RateLimit(spec) => spec.validation_errors(),
         Body::GatewayApi(spec) => spec.validation_errors(),
         Body::Telemetry(spec) => spec.validation_errors(),
@@ -136,4 +137,9 @@ pub(super) fn validation_errors(object: &Object) -> Vec<(String, String)> {
         Body::FailoverPolicy(policy) => policy.validation_errors(&object.metadata.namespace),
         _ => vec![],
     }
+}
+
+fn with_script_limits(object: &Object, mut errors: Vec<(String, String)>) -> Vec<(String, String)> {
+    errors.extend(script_limits::parse(&object.metadata.annotations).err());
+    errors
 }

@@ -13,6 +13,7 @@ use crate::resource::{
     Body, Object,
     gateway_api::Spec,
     istio::metadata_keys::Place,
+    istio::script_limits,
     kubernetes::{CAPACITY_ANNOTATION, GLOBAL_ANNOTATION},
 };
 
@@ -33,6 +34,8 @@ struct OwnKey {
 const KEYS: &[OwnKey] = &[
     OwnKey { key: WAVES_ANNOTATION, label_of: &[], annotation_of: &["ServiceExport"] },
     OwnKey { key: SOAK_ANNOTATION, label_of: &[], annotation_of: &["ServiceExport"] },
+    OwnKey { key: script_limits::BODY_ANNOTATION, label_of: &[], annotation_of: &["EnvoyFilter", "TrafficExtension"] },
+    OwnKey { key: script_limits::TIME_ANNOTATION, label_of: &[], annotation_of: &["EnvoyFilter", "TrafficExtension"] },
     OwnKey { key: GLOBAL_ANNOTATION, label_of: &["Service", "Namespace"], annotation_of: &["Service", "Namespace"] },
     OwnKey { key: CAPACITY_ANNOTATION, label_of: &[], annotation_of: &["Service"] },
     OwnKey { key: AVAILABILITY_ANNOTATION, label_of: &["Service"], annotation_of: &["Service"] },

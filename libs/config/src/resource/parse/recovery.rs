@@ -1,5 +1,5 @@
-//! Finds the security policies and the failover constraints of a file that is refused, so that a fault or a limit never
-//! opens what they protect.
+//! Finds the security policies, guarding scripts and failover constraints of a file that is refused, so that a fault or a
+//! limit never opens what they protect.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ use crate::resource::{
     Body, Metadata, Object,
     cost::{Cost, MAX_FILE_BYTES},
     duplicates::identity,
-    istio::security::SecuritySpec,
+    istio::{script, security::SecuritySpec},
 };
 
 /// A longer document is only searched for the names of policies. Its tree could take forty times its length.
@@ -25,7 +25,7 @@ const MAX_KEPT_BYTES: usize = 512;
 /// Returns the security policies of a file that is refused: the valid ones as they are written, and each other one as
 /// [`SecuritySpec::Invalid`]. Policies beyond the limit of a file count as invalid. `text` may be that of an
 /// [`Undecodable`](super::Undecodable) file. FailoverPolicies with constraints are returned too, the invalid ones with
-/// nothing but these.
+/// nothing but these. So are the objects whose scripts may answer requests, of which the invalid ones are marked as partial.
 #[must_use]
 pub fn recover_policies(text: &str) -> Vec<Object> {
     // A file that is too large gets no more than the largest valid one.
@@ -53,7 +53,7 @@ pub fn policy_documents(text: &str) -> String {
     let mut kept = String::new();
     let mut lines = 0;
     for document in text::split(text) {
-        if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy"]
+        if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy", "envoy_on_request"]
             .iter()
             .any(|word| document.text.contains(word))
         {
@@ -76,6 +76,9 @@ struct Recovery {
 
 impl Recovery {
     fn add(&mut self, line: u64, item: &Node<'_>) {
+        if matches!(item.text_at(&["kind"]), Some("EnvoyFilter" | "TrafficExtension")) {
+            return self.add_guard(line, item);
+        }
         let invalid = invalid_policy::from_tree(line, item, DEFAULT_NAMESPACE);
         let Some(invalid) = invalid.or_else(|| invalid_constraints::from_tree(line, item)) else { return };
         let size = measure::size(item);
@@ -88,6 +91,19 @@ impl Recovery {
         let Some(read) = Document::read("", line, item, DEFAULT_NAMESPACE).validated("").into_result() else { return };
         let object = read.unwrap_or(invalid);
         self.policies.extend(matches!(object.body, Body::Security(_) | Body::FailoverPolicy(_)).then_some(object));
+    }
+
+    fn add_guard(&mut self, line: u64, item: &Node<'_>) {
+        let size = measure::size(item);
+        if !item.get("spec").is_some_and(has_guard)
+            || self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some()
+        {
+            return;
+        }
+        let document = Document::read("", line, item, DEFAULT_NAMESPACE).validated("");
+        let Some(mut object) = document.object else { return };
+        object.source.is_partial = !document.errors.is_empty() || item.has_replaced_character();
+        self.policies.push(object);
     }
 
     /// Adds an invalid policy whose size is not counted, with as little of its text as a denial needs.
@@ -111,4 +127,8 @@ impl Recovery {
             self.policies.push(policy);
         }
     }
+}
+
+fn has_guard(node: &Node<'_>) -> bool {
+    node.text().is_some_and(script::is_guard) || node.children().iter().any(has_guard)
 }

@@ -1,12 +1,14 @@
 //! Lua scripts of EnvoyFilters and TrafficExtensions: their faults, and which proxies get what.
 
+use std::{sync::Arc, time::Duration};
+
 use isthmus_config::{
     compile::{Compilation, Compiled, PodDetails, finding::Kind},
-    resource::parse_documents,
+    resource::{parse_documents, recover_policies},
 };
 use isthmus_core::model::{
     Resource,
-    filter::{Action, Filter, Filters},
+    filter::{Action, Filter, Filters, ScriptLimits},
     legacy::SplitFilters,
 };
 
@@ -235,5 +237,45 @@ fn a_port_route_or_host_that_does_not_exist_is_reported_until_it_is_created() {
         assert!(is_reported(&before.compiled), "{script}");
         cluster.add_file(created);
         assert_eq!(is_reported(&cluster.compile_next(before).compiled), !is_resolved, "{script}");
+    }
+}
+
+#[test]
+fn a_refused_script_denies_its_requests_only_if_it_may_answer_them() {
+    let guard = "function envoy_on_request(r) r:respond({}) end";
+    let broken = format!("{guard} end");
+    let actions = |text: &str| {
+        let mut cluster = Cluster::new("east", &[DETAILS], &["a"]);
+        cluster.files.insert("f".into(), Arc::new(recover_policies(text).into_iter().map(Arc::new).collect()));
+        let compiled = cluster.compile();
+        filters(&compiled, Some("bookinfo")).current().map(|filter| filter.action.clone()).collect::<Vec<_>>()
+    };
+    for text in [
+        extension("bookinfo/a", "", &broken),
+        extension("bookinfo/a", "phase: NEVER", guard),
+        envoy_filter("bookinfo/a", &lua(&format!("inlineCode: {broken:?}"))),
+        envoy_filter("bookinfo/a", &lua(&format!("inlineCod: {guard:?}"))),
+    ] {
+        assert_eq!(actions(&text), [Action::deny()], "{text}");
+    }
+    assert!(matches!(actions(&extension("bookinfo/a", "", guard))[..], [Action::Script(_)]));
+    assert_eq!(recover_policies(&extension("bookinfo/a", "", &format!("{LOGGING} end"))), []);
+}
+
+#[test]
+fn annotations_raise_the_limits_within_bounds() {
+    let annotated = |time: &str, body: &str| {
+        let metadata =
+            format!("annotations: {{isthmus.dev/scriptTimeLimit: {time}, isthmus.dev/scriptBodyLimit: {body}}}");
+        yaml("TrafficExtension bookinfo/a", &metadata, &format!("spec: {{lua: {{inlineCode: {LOGGING:?}}}}}"))
+    };
+    let compiled = with_details(&[annotated("2s", "8Mi")]);
+    assert_eq!(finding_fields(&compiled), []);
+    let expected = ScriptLimits { time: Some(Duration::from_secs(2)), body: Some(8 << 20) };
+    assert!(
+        matches!(&filters(&compiled, Some("bookinfo")).filters[0].action, Action::Script(own) if own.limits == expected)
+    );
+    for text in [annotated("1h", "8Mi"), annotated("2s", "129Mi"), annotated("2s", "8MB")] {
+        assert!(parse_documents("a.yaml", &text)[0].is_err(), "{text}");
     }
 }

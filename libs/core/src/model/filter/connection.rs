@@ -24,6 +24,9 @@ pub struct ConnectionSettings {
     pub stream_idle_timeout: Option<Duration>,
     /// Time without a byte in either direction after which a TCP connection is reset.
     pub tcp_idle_timeout: Option<Duration>,
+    /// Bytes of a body that scripts can have as a whole. Proxies before release 0.4.0 ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub buffer_limit: Option<usize>,
 }
 
 impl ConnectionSettings {
@@ -38,6 +41,7 @@ impl ConnectionSettings {
             http_idle_timeout: later.http_idle_timeout.or(self.http_idle_timeout),
             stream_idle_timeout: later.stream_idle_timeout.or(self.stream_idle_timeout),
             tcp_idle_timeout: later.tcp_idle_timeout.or(self.tcp_idle_timeout),
+            buffer_limit: later.buffer_limit.or(self.buffer_limit),
         }
     }
 }

@@ -1,9 +1,11 @@
 //! Lua scripts, their settings for routes, and where a filter stands among the others.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+use crate::model::is_default;
 
 /// Envoy's Lua filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +18,32 @@ pub struct Script {
     pub source: Option<Arc<str>>,
     /// The code that routes may choose, by its name.
     pub named_sources: BTreeMap<String, Arc<str>>,
+    /// The limits that its object raises, also for the code of routes. Proxies before release 0.4.0 ignore them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits: ScriptLimits,
+}
+
+/// The limits of a script. `None`: the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ScriptLimits {
+    /// CPU time for one message.
+    pub time: Option<Duration>,
+    /// Bytes of a body that it can have as a whole.
+    pub body: Option<usize>,
+}
+
+impl ScriptLimits {
+    /// The default for a body, which is that of Envoy.
+    pub const DEFAULT_BODY: usize = 1 << 20;
+    /// The highest limit for a body.
+    pub const MAX_BODY: usize = 128 << 20;
+
+    /// Returns the bytes of a body that the script can have as a whole.
+    #[must_use]
+    pub fn body_bytes(&self) -> usize {
+        self.body.unwrap_or_default().clamp(Self::DEFAULT_BODY, Self::MAX_BODY)
+    }
 }
 
 /// What a Lua filter does for the requests that meet the conditions.

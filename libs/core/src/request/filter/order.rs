@@ -150,6 +150,7 @@ mod tests {
                 placement,
                 source: None,
                 named_sources: BTreeMap::new(),
+                limits: Default::default(),
             })),
             is_fallback: false,
         };

@@ -73,8 +73,10 @@ async fn observe(
 ) -> Vec<(Result<Message, String>, Vec<Message>)> {
     // Envoy has trailers only in HTTP/2. It closes a connection of HTTP/1.1 under a client that is still sending.
     let needs_http2 = |request: &str| request.contains("/trailers") || request.ends_with("LARGE");
+    // In HTTP/2, it is up to the application whether Envoy's last chunk is empty.
+    let fits = |request: &str| if is_http2 { !request.ends_with("?http1") } else { !needs_http2(request) };
     let mut seen = vec![];
-    for request in script.requests.iter().filter(|request| is_http2 || !needs_http2(request)) {
+    for request in script.requests.iter().filter(|request| fits(request)) {
         seen.push((site::send(to, request, is_http2).await, site.take()));
     }
     seen
@@ -129,4 +131,19 @@ async fn scripts_do_what_they_do_in_envoy_with_http1() {
 #[tokio::test]
 async fn scripts_do_what_they_do_in_envoy_with_http2() {
     compare(true).await;
+}
+
+#[tokio::test]
+async fn a_script_at_an_ingress_sets_the_timeout_as_in_envoy() {
+    let source = "function envoy_on_request(handle) handle:headers():add('x-envoy-upstream-rq-timeout-ms', '1') end";
+    let mesh = YamlMesh::start(&(OBJECTS.to_owned() + &envoy_filter(source))).await;
+    let ingress = mesh.start_ingress(Way::SameCluster, 8080).await;
+    let application = mesh.servers[2].port(CLIENT_PORT);
+    Site::default().serve(application).await;
+    let chains = [http_chain(Some(lua_filter(source)), "DEFAULT")];
+    let envoy = Envoy::start(&mesh, &chains, vec![cluster("application", application)], false).await;
+    for to in [envoy.listener(0), ingress.port(8080)] {
+        let response = site::send(to, "GET /hang", false).await.unwrap();
+        assert!(response.first_line.starts_with("504"), "{response:?}");
+    }
 }

@@ -256,6 +256,16 @@ end
 envoy_on_request = shout
 envoy_on_response = shout
 
+--- bytes that are held back for the empty last chunk
+--> GET /chunks?http1
+function envoy_on_response(handle)
+  local held = ""
+  for chunk in handle:bodyChunks() do
+    held = held .. chunk:getBytes(0, chunk:length())
+    chunk:setBytes(chunk:length() == 0 and held:upper() or "")
+  end
+end
+
 --- chunks that are counted for the response
 --> POST / || LARGE
 --> GET /

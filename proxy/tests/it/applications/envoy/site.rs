@@ -36,7 +36,7 @@ const PAGE: &str = "<a href='http://internal/a'>a link</a>";
 /// A message as it arrived.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Message {
-    first_line: String,
+    pub first_line: String,
     headers: BTreeMap<String, Vec<String>>,
     /// A long one is cut, and followed by its length.
     body: String,

@@ -86,3 +86,24 @@ async fn a_client_that_expects_to_be_asked_for_its_body_is_asked_by_the_script()
     tcp.read_to_string(&mut response).await.unwrap();
     assert!(response.ends_with(r#""body":"changed"}"#), "{response}");
 }
+
+#[tokio::test]
+async fn an_annotation_or_the_buffer_limit_of_a_listener_raises_the_limit_of_a_body() {
+    let script = extension("a", "curl", json!({}), &on_request("handle:body():setBytes('short')"));
+    let annotated =
+        script.replace(r#""metadata":{"#, r#""metadata":{"annotations":{"isthmus.dev/scriptBodyLimit":"2Mi"},"#);
+    let patch =
+        "\n  - {applyTo: LISTENER, patch: {operation: MERGE, value: {per_connection_buffer_limit_bytes: 2097152}}}";
+    let patched = script + &crate::applications::filter_settings::envoy_filter("curl", patch);
+    let head = "POST http://ratings.bookinfo.svc.cluster.local:9080/ HTTP/1.1\r\nHost: ratings\r\nConnection: close";
+    let limit = 2 << 20;
+    let mut mesh = YamlMesh::start("").await;
+    for objects in [annotated, patched] {
+        assert_eq!(mesh.apply(&objects).await, []);
+        for (length, sent, status) in [(limit, limit, "HTTP/1.1 200"), (limit + 1, 0, "HTTP/1.1 413")] {
+            let request = format!("{head}\r\nContent-Length: {length}\r\n\r\n{}", "a".repeat(sent));
+            let response = http::send(mesh.callers[0].port(EXPLICIT_PROXY), request.as_bytes()).await.unwrap();
+            assert!(response.starts_with(status), "{objects}: {response}");
+        }
+    }
+}

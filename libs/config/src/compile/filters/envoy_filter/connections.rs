@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::model::{
     StringMatch,
-    filter::{Action, ConnectionSettings, Direction, ProxyHeader},
+    filter::{Action, ConnectionSettings, Direction, ProxyHeader, ScriptLimits},
     ingress::ClientCertDetails,
 };
 
@@ -25,11 +25,21 @@ const CERTIFICATE_MODES: [(&str, ClientCertDetails); 5] = [
 
 /// Translates what is merged into a listener.
 pub(super) fn listener(value: &Node<'_>) -> Translated<Vec<Action>> {
-    let buffer_limit = value.get("per_connection_buffer_limit_bytes");
-    if !buffer_limit.is_absent() {
-        buffer_limit.note("it has no effect, because the buffers of the proxy have a fixed size; remove it");
+    let buffer_limit = value.get("per_connection_buffer_limit_bytes").optional(buffer_limit)?;
+    let of_buffers = action(ConnectionSettings { buffer_limit, ..ConnectionSettings::default() }, None);
+    Ok(value.get("listener_filters").each(listener_filter)?.into_iter().flatten().chain(of_buffers).collect())
+}
+
+/// Reads the bytes of a body that scripts can have as a whole. The other buffers of the proxy have a fixed size.
+fn buffer_limit(written: &Node<'_>) -> Translated<usize> {
+    // Helm writes large numbers with an exponent.
+    let bytes = written.number::<f64>()? as usize;
+    if bytes < ScriptLimits::DEFAULT_BODY {
+        written.note("it has no effect, because it can only raise the 1 MiB of a body that scripts hold; remove it");
+    } else if bytes > ScriptLimits::MAX_BODY {
+        written.note("a script holds at most 128 MiB of a body; read larger ones with bodyChunks()");
     }
-    Ok(value.get("listener_filters").each(listener_filter)?.into_iter().flatten().collect())
+    Ok(bytes)
 }
 
 /// Translates a listener filter. Older patches give only its name. `None`: the proxy does this anyway.

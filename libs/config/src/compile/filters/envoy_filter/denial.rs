@@ -1,5 +1,5 @@
-//! Denies the requests that a refused EnvoyFilter would have shown to an authorizer. Otherwise one wrong field would open
-//! the service to everyone.
+//! Denies the requests that a refused object would have shown to an authorizer, or to a script that may answer them.
+//! Otherwise one wrong field would open the service to everyone.
 //!
 //! What cannot be read of a `match` is left out. That denies more requests, never fewer.
 
@@ -16,17 +16,18 @@ use super::{
 };
 use crate::{
     compile::{
+        filters::traffic_extension,
         gateway_api::status::GATEWAY_LABEL,
         inputs::{local_objects::LocalObjects, located::Located},
     },
     resource::{
         Body,
-        istio::{envoy_filter::EnvoyFilterSpec, waypoint},
+        istio::{envoy_filter::EnvoyFilterSpec, script, traffic_extension::TrafficExtensionSpec, waypoint},
     },
 };
 
 /// The end of the finding of an object that denies requests.
-pub(crate) const CONSEQUENCE: &str = ". Until then, the requests that its authorizer is for get 403";
+pub(crate) const CONSEQUENCE: &str = ". Until then, the requests that it guards get 403";
 /// Bytes by which denials may exceed the limit of a namespace, since that limit may be the reason for the refusal.
 const RESERVE: usize = 64 * 1024;
 
@@ -38,8 +39,11 @@ pub(crate) fn add(
     bytes: &mut usize,
     max_bytes: usize,
 ) -> bool {
-    let Body::EnvoyFilter(spec) = &located.object.body else { return false };
-    let denials = denials(located, spec, objects);
+    let denials = match &located.object.body {
+        Body::EnvoyFilter(spec) => denials(located, spec, objects),
+        Body::TrafficExtension(spec) => denials_of_extension(located, spec, objects),
+        _ => return false,
+    };
     if denials.is_empty() {
         return false;
     }
@@ -76,7 +80,8 @@ fn denials(located: &Located, spec: &EnvoyFilterSpec, objects: &LocalObjects) ->
     let patches = spec.config_patches.iter().map(|patch| reading.root(patch, String::new()));
     let labels = labels(located, spec, objects);
     let mut denials = vec![];
-    for patch in patches.filter(|patch| !patch.get("apply_to").is("CLUSTER") && needs_authorizer(patch)) {
+    let guards = |patch: &Node<'_>| needs_authorizer(patch) || script::has_guard(&patch.whole());
+    for patch in patches.filter(|patch| !patch.get("apply_to").is("CLUSTER") && guards(patch)) {
         let written = patch.get("match");
         let level = if written.get("route_configuration").is_absent() { Level::Listener } else { Level::Route };
         let (directions, conditions) = matching::scope(&written, level)
@@ -84,6 +89,21 @@ fn denials(located: &Located, spec: &EnvoyFilterSpec, objects: &LocalObjects) ->
         denials.push(denial(located, labels.clone(), directions, conditions));
     }
     denials.dedup();
+    denials
+}
+
+fn denials_of_extension(located: &Located, spec: &TrafficExtensionSpec, objects: &LocalObjects) -> Vec<Filter> {
+    // The parser keeps an invalid object only for its guard, which may be in a field that could not be read.
+    let guards = located.object.source.is_partial || spec.lua.iter().any(|lua| script::is_guard(&lua.inline_code));
+    if !guards {
+        return vec![];
+    }
+    let mut denials = vec![];
+    for labels in traffic_extension::selectors(located, spec, objects, &mut vec![]) {
+        for (conditions, directions) in traffic_extension::scopes(&spec.matches) {
+            denials.push(denial(located, labels.clone(), directions, conditions));
+        }
+    }
     denials
 }
 

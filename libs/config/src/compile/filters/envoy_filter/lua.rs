@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::filter::{Action, RouteScript, RouteSource, Script};
+use isthmus_core::model::filter::{Action, RouteScript, RouteSource, Script, ScriptLimits};
 use isthmus_lua::check;
 use serde_json::{Map, Value};
 
@@ -31,7 +31,13 @@ pub(super) fn filter(patch: &Node<'_>, name: String, config: &Node<'_>) -> Trans
     let named = config.get("source_codes").entries()?.into_iter();
     let named_sources = named.map(|(name, code)| Ok((name, data_source(&code)?))).collect::<Translated<_>>()?;
     let placement = placement::of(patch)?;
-    Ok(Action::Script(Box::new(Script { name, placement, source: inline.or(default), named_sources })))
+    Ok(Action::Script(Box::new(Script {
+        name,
+        placement,
+        source: inline.or(default),
+        named_sources,
+        limits: ScriptLimits::default(),
+    })))
 }
 
 /// Translates a `LuaPerRoute`, apart from `disabled`.
