@@ -16,7 +16,7 @@ use crate::{
 pub(super) type Awaited = Option<Wait<'static, Results>>;
 
 /// Waits for `work`, and then lets `conclude` make the results of the method.
-pub(super) fn then<T: 'static, R: IntoLuaMulti>(
+pub(super) fn then<T: 'static, R: IntoLuaMulti + 'static>(
     work: impl Future<Output = T> + 'static,
     conclude: impl FnOnce(&Lua, T) -> mlua::Result<R> + 'static,
 ) -> Awaited {
@@ -36,7 +36,7 @@ impl Methods {
         chunk.call(lua.create_function(|lua, ()| finish(lua))?).map(Self)
     }
 
-    pub(super) fn create<A: FromLuaMulti>(
+    pub(super) fn create<A: FromLuaMulti + 'static>(
         &self,
         lua: &Lua,
         method: impl Fn(&Lua, A) -> mlua::Result<Awaited> + 'static,

@@ -12,8 +12,7 @@ use super::{MAX_FAULTS, spelling::nearest};
 use crate::resource::{
     Body, Object,
     gateway_api::Spec,
-    istio::metadata_keys::Place,
-    istio::script_limits,
+    istio::{metadata_keys::Place, script_limits},
     kubernetes::{CAPACITY_ANNOTATION, GLOBAL_ANNOTATION},
 };
 
