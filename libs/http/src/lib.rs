@@ -50,5 +50,5 @@ pub use message::{Request, RequestHead, Response, Target, Version};
 pub use read_ahead::ReadAhead;
 pub use rewind::Rewind;
 pub use server::serve;
-pub use service::{Refusal, Service, Settings};
+pub use service::{Http2Options, Refusal, Service, Settings};
 pub use transport::{TlsParameters, Transport};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 
-use crate::{Request, Response};
+use crate::{Request, Response, limits::HeadLimits};
 
 /// Answers requests.
 pub trait Service {
@@ -18,6 +18,16 @@ pub trait Service {
     /// with `Connection: close`, so the close cannot meet a request that is on its way.
     fn idle_grace(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Returns the limits for the heads of its requests.
+    fn head_limits(&self) -> HeadLimits {
+        HeadLimits::DEFAULT
+    }
+
+    /// Returns what replaces the defaults if the client speaks HTTP/2.
+    fn http2_options(&self) -> Http2Options {
+        Http2Options::default()
     }
 }
 
@@ -39,4 +49,17 @@ pub struct Settings {
     pub head_timeout: Duration,
     /// Open requests of an HTTP/2 connection.
     pub max_streams: u32,
+}
+
+/// What a server tells a client of HTTP/2, and how it watches the client. `None` stands for the default.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Http2Options {
+    /// Bytes that the client may send of one body before the next hop takes them.
+    pub stream_window: Option<u32>,
+    /// The same for all bodies together. With a small window, streams that are not read can stop the others.
+    pub connection_window: Option<u32>,
+    /// Bytes of the table with which the client compresses headers.
+    pub header_table_size: Option<u32>,
+    /// The time between pings, and the time without an answer after which the connection is closed.
+    pub pings: Option<(Duration, Duration)>,
 }

@@ -33,7 +33,7 @@ pub(super) fn read_request(input: &mut BytesMut, end: &mut EndFinder) -> Result<
     let empty = input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
     if empty > 0 {
         input.advance(empty);
-        *end = EndFinder::default();
+        *end = EndFinder::new(end.limits);
     }
     let read = parse_request(input, end);
     read.map_err(|error| HeadError { is_http: begins_like_http(input), ..error })
@@ -67,7 +67,7 @@ fn parse_request(input: &mut BytesMut, end: &mut EndFinder) -> Result<Option<Rec
     // httparse takes only UTF-8 for a target. Its place is the same in a copy without other bytes.
     let copy = if first_line(input).is_ascii() { None } else { Some(ascii_first_line(input)) };
     let text = copy.as_deref().unwrap_or(input);
-    with_fields(|fields| {
+    with_fields(end.limits, |fields| {
         let mut parsed = httparse::Request::new(fields);
         let Status::Complete(length) = parsed.parse(text)? else { return Ok(None) };
         let (Some(method), Some(target)) = (parsed.method, parsed.path) else { return Ok(None) };
@@ -79,7 +79,7 @@ fn parse_request(input: &mut BytesMut, end: &mut EndFinder) -> Result<Option<Rec
         Ok(Some((length, method, target, version, headers)))
     })?
     .map(|(length, method, target, version, mut headers)| {
-        check_length(length)?;
+        check_length(length, end.limits)?;
         let fields = take_connection_fields(&mut headers, version)?;
         input.advance(length);
         let body = match fields.content_length {
@@ -105,7 +105,7 @@ pub(super) fn read_response(
     if !end.has_end(input)? {
         return Ok(None);
     }
-    with_fields(|fields| {
+    with_fields(end.limits, |fields| {
         let mut parsed = httparse::Response::new(fields);
         let mut config = ParserConfig::default();
         config.allow_spaces_after_header_name_in_responses(true);
@@ -120,7 +120,7 @@ pub(super) fn read_response(
         Ok(Some((length, status, reason, version, collect(input, parsed.headers))))
     })?
     .map(|(length, status, reason, version, mut headers)| {
-        check_length(length)?;
+        check_length(length, end.limits)?;
         input.advance(length);
         let fields = take_connection_fields(&mut headers, version)?;
         let persists = fields.persists;

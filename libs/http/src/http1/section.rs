@@ -7,7 +7,7 @@ use httparse::{EMPTY_HEADER, Header, Status};
 use crate::{
     Headers,
     headers::{CLIENT_CERTIFICATE, Field},
-    limits::{self, MAX_FIELDS, MAX_HEAD_BYTES},
+    limits::HeadLimits,
 };
 
 /// Fields of an ordinary message. More need a second attempt.
@@ -29,8 +29,8 @@ impl HeadError {
         Self { status: StatusCode::BAD_REQUEST, detail: detail.to_string(), is_http: true }
     }
 
-    fn too_large(what: &str) -> Self {
-        let detail = format!("its head has {what}; {}", limits::describe());
+    fn too_large(what: &str, limits: HeadLimits) -> Self {
+        let detail = format!("its head has {what}; {}", limits.describe());
         Self { status: StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, detail, is_http: true }
     }
 }
@@ -39,9 +39,14 @@ impl HeadError {
 #[derive(Default)]
 pub(super) struct EndFinder {
     searched: usize,
+    pub(super) limits: HeadLimits,
 }
 
 impl EndFinder {
+    pub(super) fn new(limits: HeadLimits) -> Self {
+        Self { searched: 0, limits }
+    }
+
     /// Returns true if the input has an empty line, which ends a head.
     pub(super) fn has_end(&mut self, input: &[u8]) -> Result<bool, HeadError> {
         let fresh = input.get(self.searched.saturating_sub(3)..).unwrap_or_default();
@@ -54,24 +59,29 @@ impl EndFinder {
             return Ok(true);
         }
         self.searched = input.len();
-        if input.len() > MAX_HEAD_BYTES { Err(HeadError::too_large("too many bytes")) } else { Ok(false) }
+        if input.len() > self.limits.bytes as usize {
+            Err(HeadError::too_large("too many bytes", self.limits))
+        } else {
+            Ok(false)
+        }
     }
 }
 
-pub(super) fn check_length(length: usize) -> Result<(), HeadError> {
-    if length > MAX_HEAD_BYTES { Err(HeadError::too_large(&format!("{length} bytes"))) } else { Ok(()) }
+pub(super) fn check_length(length: usize, limits: HeadLimits) -> Result<(), HeadError> {
+    if length > limits.bytes as usize { Err(HeadError::too_large(&format!("{length} bytes"), limits)) } else { Ok(()) }
 }
 
 /// Parses with room for the usual number of fields, and then with room for all that are allowed.
 pub(super) fn with_fields<'input, T>(
+    limits: HeadLimits,
     mut parse: impl FnMut(&mut [Header<'input>]) -> Result<T, httparse::Error>,
 ) -> Result<T, HeadError> {
     match parse(&mut [EMPTY_HEADER; USUAL_FIELDS]) {
-        Err(httparse::Error::TooManyHeaders) => parse(&mut vec![EMPTY_HEADER; MAX_FIELDS]),
+        Err(httparse::Error::TooManyHeaders) => parse(&mut vec![EMPTY_HEADER; limits.fields as usize]),
         parsed => parsed,
     }
     .map_err(|error| match error {
-        httparse::Error::TooManyHeaders => HeadError::too_large("too many lines"),
+        httparse::Error::TooManyHeaders => HeadError::too_large("too many lines", limits),
         httparse::Error::HeaderName => HeadError::bad("it has an invalid field name"),
         httparse::Error::HeaderValue => HeadError::bad("it has an invalid field value"),
         httparse::Error::Token => HeadError::bad("its first line has an invalid method or target"),
@@ -118,7 +128,7 @@ pub(super) fn read_trailers(input: &mut BytesMut, end: &mut EndFinder) -> Result
     if !end.has_end(input)? {
         return Ok(None);
     }
-    let parsed = with_fields(|fields| match httparse::parse_headers(input, fields)? {
+    let parsed = with_fields(end.limits, |fields| match httparse::parse_headers(input, fields)? {
         Status::Complete((length, fields)) => Ok(Some((length, collect(input, fields)))),
         Status::Partial => Ok(None),
     })?;

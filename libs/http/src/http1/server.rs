@@ -87,7 +87,9 @@ impl<F> Drop for Server<'_, F> {
 impl<F: Future<Output = ()>> Server<'_, F> {
     /// Waits for the next request. `None`: the connection ends.
     async fn next_request(&mut self, service: &impl Service) -> Result<Option<ReceivedRequest>, HeadError> {
-        let (mut end, idle_since, mut head_since) = (EndFinder::default(), Instant::now(), None);
+        let mut end = EndFinder::new(service.head_limits());
+        let idle_since = Instant::now();
+        let mut head_since = None;
         std::future::poll_fn(|context| {
             loop {
                 let mut connection = self.connection.borrow_mut();

@@ -4,10 +4,11 @@ use std::{
     pin::{Pin, pin},
     rc::Rc,
     task::Poll,
+    time::Duration,
 };
 
 use bytes::Bytes;
-use h2::{Reason, server::SendResponse};
+use h2::{Ping, PingPong, Reason, server::SendResponse};
 use http::Method;
 use tokio::sync::Notify;
 
@@ -20,12 +21,16 @@ use super::{
     windows::Windows,
 };
 use crate::{
-    Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, limits::MAX_HEADER_LIST, memory::Charge,
+    Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, memory::Charge,
     read_ahead::read_in_pieces,
 };
 
 /// Bytes that a client may send of one body before the next hop takes them.
 const STREAM_WINDOW: u32 = 1 << 20;
+/// No window is smaller than that of a new connection (RFC 9113, 6.9.2).
+const MIN_WINDOW: u32 = 65_535;
+/// Reset streams that are remembered even under a low limit of open streams, which they do not count against.
+const MIN_RESETS: u32 = 1000;
 /// What the state of an open request costs in a budget. Without it, streams that carry no data would be free.
 const STREAM_COST: usize = 4 << 10;
 
@@ -36,29 +41,43 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     settings: &Settings,
     mut shutdown: Pin<&mut impl Future<Output = ()>>,
 ) {
+    let options = service.http2_options();
+    let in_range = |window: u32| window.clamp(MIN_WINDOW, CONNECTION_WINDOW);
+    let stream_window = options.stream_window.map_or(STREAM_WINDOW, in_range);
+    let connection_window = options.connection_window.map_or(CONNECTION_WINDOW, in_range);
     let mut builder = h2::server::Builder::new();
-    builder.max_concurrent_streams(settings.max_streams).max_header_list_size(MAX_HEADER_LIST);
-    let mut windows = Windows::new(STREAM_WINDOW);
-    let window = windows.as_deref().map_or(STREAM_WINDOW, Windows::initial);
-    builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW);
+    builder.max_concurrent_streams(settings.max_streams).max_header_list_size(service.head_limits().header_list_size());
+    if let Some(size) = options.header_table_size {
+        builder.header_table_size(size);
+    }
+    let mut windows = Windows::new(stream_window);
+    let window = windows.as_deref().map_or(stream_window, Windows::initial);
+    builder.initial_window_size(window).initial_connection_window_size(connection_window);
+    let max_resets = settings.max_streams.max(MIN_RESETS) as usize;
     // A client may cancel all its requests at once. The default of 20 would end the others with them.
-    builder.max_pending_accept_reset_streams(settings.max_streams as usize);
+    builder.max_pending_accept_reset_streams(max_resets);
     // A response may come before the end of its request, whose data is then still on its way. Data for a stream that is
     // forgotten counts as an error of the client, and a thousand of those end the connection.
-    builder.max_concurrent_reset_streams(settings.max_streams as usize);
+    builder.max_concurrent_reset_streams(max_resets);
     // Streams of many small messages, as gRPC has them, wait in as many frames. The default ends the connection at 8,000.
     builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
-    let flow = Flow::new(STREAM_WINDOW);
+    let flow = Flow::new(stream_window);
     let corked = Corked::new(read_in_pieces(Box::new(transport)));
     let transport = Metered::of_server(corked.clone(), Rc::clone(&flow.readings));
     let mut connection = match builder.handshake::<_, Bytes>(transport).await {
         Ok(connection) => connection,
         Err(error) => return tracing::debug!(%error, "an HTTP/2 connection ended with its first frames"),
     };
+    let mut unanswered = options.pings.and_then(|(interval, timeout)| {
+        Some(Box::pin(ping_until_unanswered(connection.ping_pong()?, interval, timeout)))
+    });
     let mut is_shutting_down = false;
     let last = Rc::new(Notify::new());
     loop {
         let accepting = std::future::poll_fn(|context| {
+            if unanswered.as_mut().is_some_and(|pinging| pinging.as_mut().poll(context).is_ready()) {
+                return Poll::Ready(None);
+            }
             let polled = corked.collect(context, |context| connection.poll_accept(context));
             if flow.update(context, windows.as_deref_mut(), |window| connection.set_initial_window_size(window)) {
                 corked.admit_next_write();
@@ -82,6 +101,16 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
             }
             Some(Err(error)) => return tracing::debug!(%error, "an HTTP/2 connection ended with an error"),
             None => return,
+        }
+    }
+}
+
+/// Completes when a ping gets no answer in time.
+async fn ping_until_unanswered(mut pings: PingPong, interval: Duration, timeout: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        if tokio::time::timeout(timeout, pings.ping(Ping::opaque())).await.is_err() {
+            return tracing::debug!("an HTTP/2 client has not answered a ping");
         }
     }
 }
