@@ -33,7 +33,7 @@ use crate::{
     routing::forward::tcp::OpenWhen,
     security::{self, Arrival, Client, refusal_reason::RefusalReason},
     telemetry::{certificate::PeerCertificate, details::Downstream},
-    upstream::tls_transport::TlsTransport,
+    upstream::{lifetime, tls_transport::TlsTransport},
     worker::Worker,
 };
 
@@ -117,8 +117,17 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
     let table = worker.shared.servers.table.load_full();
     let port = table.ports.get(&address).ok_or(RefusalReason::NoServer)?;
     let mut peer = client.peer_addr().or(Err(RefusalReason::HalfOpen))?;
-    let mut client = Rewind::new(client);
     let chain = worker.shared.filters.chain(Direction::Ingress);
+    let options = |server_name: &str| {
+        chain
+            .as_ref()
+            .map(|chain| chain.protocol_options(&settings::ports(&table, address), server_name))
+            .unwrap_or_default()
+    };
+    if let Some(keepalive) = options("").tcp_keepalive {
+        lifetime::set_keepalive_to(&client, keepalive);
+    }
+    let mut client = Rewind::new(client);
     if let Some(header) = settings::of(&table, chain.as_deref(), address, "").proxy_header {
         peer = read_proxy_header(&mut client, header).await?.unwrap_or(peer);
     }
@@ -136,13 +145,14 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
         return Ok(accepted);
     }
     let acceptor = port.acceptor(index).ok_or(RefusalReason::NoCertificate)?;
-    let stream = TlsAcceptor::from(Arc::clone(&acceptor.config))
-        .accept(ReadAhead::new(accepted.stream))
-        .await
-        .map_err(|error| {
-            tracing::debug!(%peer, reason = tls::explain(&error), "a TLS handshake failed");
-            RefusalReason::Handshake
-        })?;
+    let config = acceptor.config_with(&server.tls, &options(&accepted.server_name).tls).map_err(|error| {
+        tracing::debug!(%peer, %error, "the tls_params of an EnvoyFilter contradict the Gateway");
+        RefusalReason::Handshake
+    })?;
+    let stream = TlsAcceptor::from(config).accept(ReadAhead::new(accepted.stream)).await.map_err(|error| {
+        tracing::debug!(%peer, reason = tls::explain(&error), "a TLS handshake failed");
+        RefusalReason::Handshake
+    })?;
     let session = Session::new(&server.tls, acceptor, stream.get_ref().1.peer_certificates().unwrap_or_default());
     Ok(Accepted { stream: Box::new(TlsTransport::of_client(stream)), session: Some(session), ..accepted })
 }

@@ -43,7 +43,7 @@ use crate::{
     },
     protocol::{
         detect::{Detected, detect_within},
-        http_server::{IdleTimeouts, drain_announced, serve_http},
+        http_server::{Patches, drain_announced, serve_http},
     },
     routing::route::destination::Called,
     snapshot::ServiceState,
@@ -168,9 +168,15 @@ async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: 
         ClientEntry::Address(to) => Some(to.port()),
         ClientEntry::ExplicitProxy | ClientEntry::Static(_) => None,
     };
-    let timeouts =
-        IdleTimeouts::of(&worker.shared.filters.connection_settings(Direction::Outbound, port.as_slice(), ""));
-    serve_http(stream, OutboundService { worker, entry, downstream }, timeouts, drain_announced(&shared)).await;
+    let mut patches =
+        shared.filters.chain(Direction::Outbound).and_then(|chain| Patches::of(&chain, port.as_slice(), ""));
+    // At the explicit proxy, only the request says which port it is for.
+    if let Some(patches) = &mut patches
+        && matches!(*entry, ClientEntry::ExplicitProxy)
+    {
+        patches.options.strips_host_port = None;
+    }
+    serve_http(stream, OutboundService { worker, entry, downstream }, patches, drain_announced(&shared)).await;
 }
 
 #[derive(Clone)]

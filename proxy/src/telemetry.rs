@@ -12,6 +12,7 @@ mod family;
 pub(crate) mod head;
 pub(crate) mod istio;
 mod labels;
+mod log_scope;
 pub(crate) mod metadata;
 mod metrics;
 pub(crate) mod outputs;

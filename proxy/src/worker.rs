@@ -212,6 +212,7 @@ impl Shared {
             self.filters.follow_labels();
             self.policies.follow_labels(&self.config, &self.jwt_keys);
             self.outputs.follow_labels();
+            self.outputs.follow_filters(|| self.filters.access_logs());
         }
     }
 

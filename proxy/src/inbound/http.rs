@@ -28,7 +28,7 @@ use crate::{
     protocol::{
         body::upload::Upload,
         headers::{EXTERNAL_ADDRESS, add_missing_host},
-        http_server::{DRAIN_PROPAGATION, IdleTimeouts, drain_announced, serve_http},
+        http_server::{DRAIN_PROPAGATION, Patches, drain_announced, serve_http},
         mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
         response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
     },
@@ -48,7 +48,7 @@ where
 {
     let arrival = caller.arrival(&caller.application.borrow());
     let ports = [arrival.destination.port()];
-    let timeouts = IdleTimeouts::of(&worker.shared.filters.connection_settings(Direction::Inbound, &ports, ""));
+    let patches = worker.shared.filters.chain(Direction::Inbound).and_then(|chain| Patches::of(&chain, &ports, ""));
     let permit = match security::admit_http_connection(&worker, arrival) {
         Ok(permit) => permit,
         Err(reason) => return caller.record_refusal(&worker, reason),
@@ -69,7 +69,7 @@ where
         }
     };
     let service = InboundService { worker, caller: Rc::new(caller) };
-    permit.unless_terminated(pin!(serve_http(stream, service, timeouts, shutdown))).await;
+    permit.unless_terminated(pin!(serve_http(stream, service, patches, shutdown))).await;
 }
 
 #[derive(Clone)]

@@ -54,19 +54,24 @@ impl Peer {
         headers: &mut Headers,
         settings: &ConnectionSettings,
     ) -> (Option<IpAddr>, &'static str) {
-        let trusted_proxies = settings.trusted_proxies.unwrap_or(0);
+        let trusts_peer = settings.trusts_peer == Some(true);
+        let trusted_proxies = settings.trusted_proxies.unwrap_or(0).saturating_add(trusts_peer.into());
         let forwarded_for = joined(headers, FORWARDED_FOR);
         let client = forwarded_client(&forwarded_for, trusted_proxies);
         let said = Some(headers.text_of(FORWARDED_PROTO)).filter(|it| trusted_proxies > 0 && !it.is_empty());
         let scheme =
             if said.map_or(self.has_tls, |said| said.eq_ignore_ascii_case("https")) { "https" } else { "http" };
         let certificates = self.certificates(headers, settings.client_certificate.unwrap_or_default());
-        let keeps_id = settings.keeps_request_id == Some(true);
+        let keeps_id = trusts_peer || settings.keeps_request_id == Some(true);
         let is_kept_id = |name: &[u8], value: &[u8]| {
             keeps_id && name.eq_ignore_ascii_case(REQUEST_ID.as_bytes()) && !value.is_empty()
         };
         headers.retain(|name, value| is_kept_id(name, value) || !self.must_not_say(name));
-        headers.append(FORWARDED_FOR, appended(forwarded_for, &self.text).as_bytes());
+        if !trusts_peer && settings.skips_forwarded_for != Some(true) {
+            headers.append(FORWARDED_FOR, appended(forwarded_for, &self.text).as_bytes());
+        } else if !forwarded_for.is_empty() {
+            headers.append(FORWARDED_FOR, forwarded_for.as_bytes());
+        }
         headers.append(FORWARDED_PROTO, scheme.as_bytes());
         let address = match client {
             ForwardedClient::Peer => {

@@ -35,7 +35,7 @@ use crate::{
     outbound,
     protocol::{
         headers::add_missing_host,
-        http_server::{IDLE_TIMEOUT, IdleTimeouts, serve_http},
+        http_server::{IDLE_TIMEOUT, Patches, serve_http},
         response::Pending,
     },
     routing::{
@@ -122,8 +122,8 @@ impl Connection {
         let permit = self.peer.is_of_mesh.then(|| security::admit_http_connection(&self.worker, self.arrival.clone()));
         let permit = permit.transpose().map_err(RefusalReason::Security)?;
         let terminated = OptionFuture::from(permit.as_ref().map(Permit::terminated));
-        let timeouts = self.idle_timeouts();
-        let has_default_timeout = timeouts.as_ref().is_none_or(|timeouts| timeouts.connection.is_none());
+        let patches = self.patches();
+        let has_default_timeout = patches.as_ref().is_none_or(|patches| patches.idle_timeout.is_none());
         let shutdown = async {
             tokio::select! {
                 () = drain::connection_ends(&self.worker.shared) => {}
@@ -135,22 +135,17 @@ impl Connection {
             self.requests.get()
         };
         tokio::select! {
-            () = serve_http(stream, IngressService(Rc::clone(&self)), timeouts, shutdown) => Ok(()),
+            () = serve_http(stream, IngressService(Rc::clone(&self)), patches, shutdown) => Ok(()),
             Some(()) = terminated => Ok(()),
             // This branch matches only if no request has begun by then. Otherwise the other branches go on.
             0 = requests_in_time => Err(RefusalReason::HalfOpen),
         }
     }
 
-    fn idle_timeouts(&self) -> Option<Box<IdleTimeouts>> {
+    fn patches(&self) -> Option<Box<Patches>> {
         let shared = &self.worker.shared;
         let chain = shared.filters.chain(Direction::Ingress)?;
-        IdleTimeouts::of(&settings::of(
-            &shared.servers.table.load(),
-            Some(&chain),
-            self.address,
-            &self.downstream.server_name,
-        ))
+        Patches::of(&chain, &settings::ports(&shared.servers.table.load(), self.address), &self.downstream.server_name)
     }
 
     /// Completes when no request has begun for long.

@@ -17,7 +17,12 @@ pub(super) fn of(table: &Table, chain: Option<&Chain>, address: Address, server_
         ..ConnectionSettings::default()
     };
     let Some(chain) = chain else { return own };
+    own.merge(&chain.connection_settings(&ports(table, address), server_name))
+}
+
+/// Returns the ports by which a patch may name a listener: its own, and that of its Gateway.
+pub(super) fn ports(table: &Table, address: Address) -> [u16; 2] {
     let (_, port) = address;
     let server = table.ports.get(&address).and_then(|port| port.listener.servers.first());
-    own.merge(&chain.connection_settings(&[port, server.map_or(port, |server| server.port)], server_name))
+    [port, server.map_or(port, |server| server.port)]
 }

@@ -1,12 +1,13 @@
 //! Serves HTTP to applications and to other sidecars, with limits on what a client can make the sidecar hold.
 
-mod timeouts;
+mod heads;
+mod patched;
 
 use std::time::Duration;
 
 use isthmus_http::{Service, Settings, Transport};
 
-pub(crate) use self::timeouts::IdleTimeouts;
+pub(crate) use self::patched::Patches;
 use crate::worker::Shared;
 
 /// Time from the start of a drain until idle connections are closed. Peers learn of the drain in this time.
@@ -38,14 +39,14 @@ pub(crate) async fn drain_announced(shared: &Shared) {
 pub(crate) async fn serve_http<S>(
     transport: impl Transport + 'static,
     service: S,
-    timeouts: Option<Box<IdleTimeouts>>,
+    patches: Option<Box<Patches>>,
     shutdown: impl Future<Output = ()>,
 ) where
     S: Service + Clone + 'static,
 {
     let transport = Box::new(transport);
-    match timeouts {
+    match patches {
         None => isthmus_http::serve(transport, service, &SETTINGS, shutdown).await,
-        Some(own) => Box::pin(timeouts::serve(transport, Box::new(service), SETTINGS, own, Box::pin(shutdown))).await,
+        Some(own) => Box::pin(patched::serve(transport, Box::new(service), SETTINGS, own, Box::pin(shutdown))).await,
     }
 }

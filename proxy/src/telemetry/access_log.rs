@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::telemetry::provider::STDOUT;
+use isthmus_core::telemetry::provider::{STDERR, STDOUT};
 
 use super::queue::Receiver;
 
@@ -31,7 +31,7 @@ pub(super) fn open(path: &str) -> io::Result<Box<dyn Write>> {
     Ok(match path {
         STDOUT => Box::new(io::stdout()),
         // Without the lock of standard error, which the log of the process needs.
-        "/dev/stderr" => Box::new(std::fs::File::from(std::os::fd::AsFd::as_fd(&io::stderr()).try_clone_to_owned()?)),
+        STDERR => Box::new(std::fs::File::from(std::os::fd::AsFd::as_fd(&io::stderr()).try_clone_to_owned()?)),
         // Paths may have tokens, which other users must not read.
         _ => Box::new(OpenOptions::new().create(true).append(true).mode(0o600).open(path)?),
     })

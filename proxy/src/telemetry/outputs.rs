@@ -12,7 +12,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use isthmus_core::{
-    model::{Resource, Telemetry},
+    model::{
+        Resource, Telemetry,
+        filter::{Direction, Filter},
+    },
     name,
     telemetry::{
         attribute::Attribute,
@@ -34,6 +37,7 @@ use tokio::{
 use super::{
     access_log,
     details::Workload,
+    log_scope::LogScope,
     queue::{Counters, Receiver, Sender},
     sampling::SpanOutput,
     tap::Taps,
@@ -60,7 +64,8 @@ pub(crate) type Exports = mpsc::UnboundedReceiver<(Collector, Receiver)>;
 #[derive(Default)]
 pub(super) struct Settings {
     pub(super) metrics: Arc<MetricOverrides>,
-    pub(super) logs: Vec<(Log, Sender)>,
+    /// Only the log of an EnvoyFilter has a scope.
+    pub(super) logs: Vec<(Log, Option<LogScope>, Sender)>,
     pub(super) spans: Option<Arc<SpanOutput>>,
     pub(super) removes_trace_headers: bool,
     pub(super) needs_response_headers: bool,
@@ -87,6 +92,10 @@ pub(crate) struct Outputs {
     /// The labels that selectors see. Those in what is reported stay as they were at the start.
     labels: Labels,
     resources: Mutex<BTreeMap<String, Telemetry>>,
+    /// The filters that add a log. They change only while `resources` is locked.
+    filters: Mutex<Vec<Filter>>,
+    /// The direction of what the workload reports as a client.
+    client_direction: Direction,
     queues: Mutex<Queues>,
     counters: Counters,
     exports: mpsc::UnboundedSender<(Collector, Receiver)>,
@@ -118,6 +127,8 @@ impl Outputs {
             own_log,
             labels,
             resources,
+            filters: Mutex::default(),
+            client_direction: if config.ingress.is_some() { Direction::Ingress } else { Direction::Outbound },
             queues,
             counters,
             exports,
@@ -147,6 +158,16 @@ impl Outputs {
         self.rebuild(&self.resources.lock());
     }
 
+    /// Takes the logs of EnvoyFilters. `current` is called under the lock, so that older filters cannot overtake newer ones.
+    pub(crate) fn follow_filters(&self, current: impl FnOnce() -> Vec<Filter>) {
+        let resources = self.resources.lock();
+        let filters = current();
+        if *self.filters.lock() != filters {
+            *self.filters.lock() = filters;
+            self.rebuild(&resources);
+        }
+    }
+
     fn rebuild(&self, resources: &BTreeMap<String, Telemetry>) {
         let [mesh, namespace] = [None, Some(&*self.namespace)].map(|scope| resources.get(&Telemetry::key(scope)));
         let config = mesh.and_then(|mesh| mesh.config.clone()).unwrap_or_default();
@@ -155,14 +176,25 @@ impl Outputs {
         let levels = Levels { config: &config, specs: specs.collect(), own_log: self.own_log.clone() };
         let mut used = Queues::new();
         let [client, server] = &*self.settings.load_full();
-        let settings = [(Mode::Client, client), (Mode::Server, server)]
-            .map(|(mode, previous)| self.connect(levels.effective(mode), previous, &mut used));
+        let settings = [(Mode::Client, self.client_direction, client), (Mode::Server, Direction::Inbound, server)]
+            .map(|(mode, direction, previous)| self.connect(levels.effective(mode), direction, previous, &mut used));
         *self.queues.lock() = used;
         self.settings.store(Arc::new(settings));
     }
 
-    /// Gives each output its queue.
-    fn connect(&self, effective: Effective, previous: &Settings, used: &mut Queues) -> Settings {
+    /// Adds the logs of EnvoyFilters, and gives each output its queue.
+    fn connect(
+        &self,
+        mut effective: Effective,
+        direction: Direction,
+        previous: &Settings,
+        used: &mut Queues,
+    ) -> Settings {
+        let mut scopes: Vec<_> = effective.logs.iter().map(|_| None).collect();
+        for (log, scope) in self.filters.lock().iter().filter_map(|filter| LogScope::of(filter, direction)) {
+            effective.logs.push(log);
+            scopes.push(Some(scope));
+        }
         let needs_response_headers = effective.reads(Attribute::needs_response_headers);
         let needs_request_end = effective.reads(Attribute::needs_request_end);
         let Effective { metrics, logs, tracer, removes_trace_headers } = effective;
@@ -170,12 +202,12 @@ impl Outputs {
         let spans = tracer.map(|tracer| {
             Arc::new(SpanOutput { queue: self.queue(Destination::Spans(tracer.collector.clone()), used), tracer })
         });
-        let logs = logs.into_iter().map(|log| {
+        let logs = logs.into_iter().zip(scopes).map(|(log, scope)| {
             let destination = match &log.output {
                 LogOutput::File(path, _) => Destination::File(path.clone()),
                 LogOutput::Otlp(collector, ..) => Destination::Logs(collector.clone()),
             };
-            (log, self.queue(destination, used))
+            (log, scope, self.queue(destination, used))
         });
         Settings {
             metrics,

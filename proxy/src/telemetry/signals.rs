@@ -85,7 +85,9 @@ impl Signals {
     /// Reports a request or connection that has ended.
     pub(crate) fn write(&mut self, record: &Record) {
         let logs = current(&mut self.settings, record.reporter).logs.iter();
-        for (log, queue) in logs.filter(|(log, _)| log.filter.as_ref().is_none_or(|filter| filter.is_true(record))) {
+        let logs = logs.filter(|(_, scope, _)| scope.as_ref().is_none_or(|scope| scope.includes(record)));
+        for (log, _, queue) in logs.filter(|(log, ..)| log.filter.as_ref().is_none_or(|filter| filter.is_true(record)))
+        {
             match &log.output {
                 LogOutput::File(_, format) => {
                     self.line.clear();

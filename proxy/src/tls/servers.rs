@@ -7,6 +7,7 @@ mod client_verifier;
 mod distinguished_name;
 mod files;
 mod handshake;
+mod signatures;
 
 use std::{
     collections::{BTreeMap, HashMap},

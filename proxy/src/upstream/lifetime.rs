@@ -67,12 +67,19 @@ pub(crate) fn http2_options(settings: Option<&ConnectionPool>) -> http2::Options
     })
 }
 
-/// Turns TCP keepalive on, by default as for all hops of the mesh. The values of the settings are brought
-/// into the ranges that Linux takes.
+/// Turns TCP keepalive on, by default as for all hops of the mesh.
 pub(crate) fn set_keepalive(stream: &impl Transport, settings: Option<&ConnectionPool>) {
     let wanted = settings.and_then(|settings| settings.tcp_keepalive);
     let Some(tcp) = stream.tcp() else { return };
-    let Some(TcpKeepalive { probes, time, interval }) = wanted else { return isthmus_runtime::keepalive::enable(tcp) };
+    match wanted {
+        Some(wanted) => set_keepalive_to(tcp, wanted),
+        None => isthmus_runtime::keepalive::enable(tcp),
+    }
+}
+
+/// Turns TCP keepalive on. The values are brought into the ranges that Linux takes.
+pub(crate) fn set_keepalive_to(tcp: &TcpStream, wanted: TcpKeepalive) {
+    let TcpKeepalive { probes, time, interval } = wanted;
     let in_range = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, 32_767));
     let mut keepalive = socket2::TcpKeepalive::new();
     if let Some(probes) = probes {

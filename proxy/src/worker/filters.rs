@@ -11,7 +11,7 @@ use arc_swap::ArcSwapOption;
 use isthmus_core::{
     model::{
         Resource,
-        filter::{ConnectionSettings, Direction, FailureMode, Filter, Sharing},
+        filter::{Action, Direction, FailureMode, Filter, Sharing},
     },
     request::{
         filter::{Chain, Charge},
@@ -119,14 +119,10 @@ impl Filters {
         DIRECTIONS.iter().zip(&self.chains).find(|(own, _)| **own == direction)?.1.load_full()
     }
 
-    /// Returns what the filters set for a connection to any of `ports`.
-    pub(crate) fn connection_settings(
-        &self,
-        direction: Direction,
-        ports: &[u16],
-        server_name: &str,
-    ) -> ConnectionSettings {
-        self.chain(direction).map(|chain| chain.connection_settings(ports, server_name)).unwrap_or_default()
+    /// Returns the filters that add an access log.
+    pub(crate) fn access_logs(&self) -> Vec<Filter> {
+        let inputs = self.inputs.lock();
+        inputs.selected.iter().filter(|filter| matches!(filter.action, Action::AccessLog { .. })).cloned().collect()
     }
 }
 

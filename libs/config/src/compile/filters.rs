@@ -2,6 +2,7 @@
 //! not at all.
 
 pub(super) mod envoy_filter;
+mod process_access;
 pub(super) mod rate_limit;
 mod script_coverage;
 pub(super) mod scripts;
@@ -41,10 +42,14 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             Body::RateLimit(spec) => (Some(own), Ok(rate_limit::filters(located, spec))),
             Body::EnvoyFilter(spec) => {
                 let compiled = envoy_filter::filters(located, spec, &called_clusters, &mut output.findings);
-                (
-                    (!roots.contains(own)).then_some(own),
-                    compiled.and_then(|filters| scripts::complete(located, filters)),
-                )
+                let compiled = compiled.and_then(|filters| {
+                    if !roots.contains(own) {
+                        process_access::check_log_files(&filters)?;
+                        output.findings.extend(process_access::report_ambient_pods(located, &filters, sources));
+                    }
+                    scripts::complete(located, filters)
+                });
+                ((!roots.contains(own)).then_some(own), compiled)
             }
             Body::TrafficExtension(spec) => {
                 let compiled = traffic_extension::filters(located, spec, sources.objects, &mut output.findings);

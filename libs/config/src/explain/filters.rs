@@ -29,7 +29,7 @@ pub(super) fn applicable<'a>(
     };
     let applies = |filter: &&Filter| {
         filter.directions.contains(&direction)
-            && !matches!(filter.action, Action::Connection { .. })
+            && !filter.action.is_of_connections()
             && filter.labels.iter().all(|(name, value)| source.labels.get(name) == Some(value))
             && Call { head, arrival, route }.meets(&filter.conditions)
     };
@@ -64,6 +64,7 @@ pub(super) fn describe(action: &Action) -> String {
             format!("turns the filter {} {}", switch.name, if switch.is_enabled { "on" } else { "off" })
         }
         Action::RequestId { .. } => "gives the request an ID".into(),
-        Action::Connection { .. } => "changes settings of the connection".into(),
+        Action::AccessLog { log, .. } => format!("writes an access log to {}", log.file.path),
+        Action::Connection { .. } | Action::Protocol { .. } => "changes settings of the connection".into(),
     }
 }

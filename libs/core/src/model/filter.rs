@@ -1,9 +1,11 @@
 //! What proxies do with requests apart from routing them: rate limits, changes of headers, answers of their own, calls
 //! of authorizers, scripts and compression. RateLimits, EnvoyFilters and TrafficExtensions compile to filters.
 
+mod access_log;
 mod compressor;
 mod connection;
 mod limit;
+mod protocol;
 mod script;
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
@@ -11,12 +13,14 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    access_log::AccessLog,
     compressor::{Coding, Compressor, EtagHandling},
     connection::{ConnectionSettings, ProxyHeader},
     limit::{
         Bucket, Descriptor, DescriptorEntry, DescriptorRule, FailureMode, GlobalLimit, Limit, LocalLimit, QuotaHeaders,
         Rejection, Sharing,
     },
+    protocol::{HttpOptions, ProtocolOptions, SIGNATURE_ALGORITHMS, TlsOptions, Underscores},
     script::{AddedCluster, ExtensionPhase, Placement, RouteScript, RouteSource, Script, ScriptLimits},
 };
 use super::{DirectResponse, HeaderOperations, StringMatch, is_default};
@@ -56,12 +60,13 @@ impl Filters {
 
     /// Returns the filters for a process that holds the keys of several namespaces. It runs only the scripts of the root
     /// namespaces. A script of another namespace is left out, or replaced by the changes of headers that it was translated to.
+    /// The access logs and protocol options of another namespace are left out too.
     #[must_use]
     pub fn for_shared_process(&self) -> Vec<&Filter> {
         if self.namespace.is_none() {
             return self.current().collect();
         }
-        self.iter().filter(|filter| !filter.action.is_of_scripts()).collect()
+        self.iter().filter(|filter| !filter.action.is_of_scripts() && !filter.action.needs_own_process()).collect()
     }
 
     /// Returns the key in the feed.
@@ -215,6 +220,20 @@ pub enum Action {
         /// The settings.
         settings: ConnectionSettings,
     },
+    /// Sets options of the connections that it selects as [`Self::Connection`] does. Since wire version 3.
+    Protocol {
+        /// The server name that the client must have asked for.
+        server_name: Option<StringMatch>,
+        /// The options.
+        options: Box<ProtocolOptions>,
+    },
+    /// Logs what passes on the connections that it selects as [`Self::Connection`] does. Since wire version 3.
+    AccessLog {
+        /// The server name that the client must have asked for.
+        server_name: Option<StringMatch>,
+        /// The log.
+        log: Box<AccessLog>,
+    },
 }
 
 impl Action {
@@ -222,6 +241,18 @@ impl Action {
     #[must_use]
     pub fn deny() -> Self {
         Self::Respond(DirectResponse { status: 403, body: b"the external authorizer cannot be asked\n".into() })
+    }
+
+    /// Returns true if it selects connections, and is no step in the way of a request.
+    #[must_use]
+    pub fn is_of_connections(&self) -> bool {
+        matches!(self, Self::Connection { .. } | Self::Protocol { .. } | Self::AccessLog { .. })
+    }
+
+    /// Returns true if it can raise limits or write to the output of a process, which a namespace may do only in its own.
+    #[must_use]
+    pub fn needs_own_process(&self) -> bool {
+        matches!(self, Self::Protocol { .. } | Self::AccessLog { .. })
     }
 
     /// Returns true if it has code, or tells code what to do or whom to call.

@@ -28,8 +28,11 @@ pub struct SplitFilters {
 
 impl From<&Filters> for SplitFilters {
     fn from(all: &Filters) -> Self {
+        // Release 0.3.0 refuses the whole resource for an action that it does not know.
+        let known =
+            all.iter().filter(|filter| !matches!(filter.action, Action::Protocol { .. } | Action::AccessLog { .. }));
         let (mut filters, newer_filters): (Vec<_>, Vec<_>) =
-            all.iter().cloned().partition(|filter| is_in_version_1(&filter.action));
+            known.cloned().partition(|filter| is_in_version_1(&filter.action));
         // Release 0.2.0 cannot ask an authorizer. It denies the requests, unless they may pass when the authorizer fails.
         for filter in &newer_filters {
             if let Action::Authorize(own) = &filter.action

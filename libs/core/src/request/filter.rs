@@ -20,7 +20,10 @@ use super::{
 use crate::{
     model::{
         HeaderOperations,
-        filter::{Action, BodyFormat, Condition, ConnectionSettings, Direction, Filter, Property, ReplyMapper},
+        filter::{
+            Action, BodyFormat, Condition, ConnectionSettings, Direction, Filter, Property, ProtocolOptions,
+            ReplyMapper,
+        },
         ingress::Normalization,
     },
     name::SpiffeId,
@@ -50,7 +53,7 @@ impl Chain {
     #[must_use]
     pub fn new(all: Vec<Filter>) -> Self {
         let (of_connections, mut filters): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|filter| matches!(filter.action, Action::Connection { .. }));
+            all.into_iter().partition(|filter| filter.action.is_of_connections());
         filters.sort_by_key(|filter| Reverse(filter.level));
         let formats = Formats::new(filters.iter().filter_map(header_operations));
         let has_authorizers = filters.iter().any(|filter| matches!(filter.action, Action::Authorize(_)));
@@ -80,11 +83,24 @@ impl Chain {
     pub fn connection_settings(&self, ports: &[u16], server_name: &str) -> ConnectionSettings {
         let mut merged = ConnectionSettings::default();
         for filter in &self.of_connections {
-            if let Action::Connection { server_name: wanted, settings } = &filter.action
-                && wanted.as_ref().is_none_or(|wanted| wanted.matches(&server_name.to_ascii_lowercase()))
-                && filter.conditions.iter().all(|condition| ports.iter().any(|port| names_port(condition, *port)))
+            if let Action::Connection { settings, .. } = &filter.action
+                && selects_connection(filter, ports, server_name)
             {
                 merged = merged.merge(settings);
+            }
+        }
+        merged
+    }
+
+    /// Returns the options of a connection, which is described as for [`Self::connection_settings`].
+    #[must_use]
+    pub fn protocol_options(&self, ports: &[u16], server_name: &str) -> ProtocolOptions {
+        let mut merged = ProtocolOptions::default();
+        for filter in &self.of_connections {
+            if let Action::Protocol { options, .. } = &filter.action
+                && selects_connection(filter, ports, server_name)
+            {
+                merged.merge(options);
             }
         }
         merged
@@ -102,6 +118,19 @@ fn depends_on_route(action: &Action) -> bool {
         Action::Script(own) => own.source.iter().any(|source| source.contains("routeName")),
         _ => matches!(action, Action::Switch(_) | Action::RouteScript(_)),
     }
+}
+
+/// Returns true if a filter is for a connection to any of `ports` with this server name.
+#[must_use]
+pub fn selects_connection(filter: &Filter, ports: &[u16], server_name: &str) -> bool {
+    let (Action::Connection { server_name: wanted, .. }
+    | Action::Protocol { server_name: wanted, .. }
+    | Action::AccessLog { server_name: wanted, .. }) = &filter.action
+    else {
+        return false;
+    };
+    wanted.as_ref().is_none_or(|wanted| wanted.matches(&server_name.to_ascii_lowercase()))
+        && filter.conditions.iter().all(|condition| ports.iter().any(|port| names_port(condition, *port)))
 }
 
 fn names_port(condition: &Condition, port: u16) -> bool {

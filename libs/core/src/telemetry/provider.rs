@@ -10,6 +10,8 @@ use crate::ext_authz::{Authorizer, GrpcAuthorizer, HttpAuthorizer};
 
 /// The path that stands for standard output.
 pub const STDOUT: &str = "/dev/stdout";
+/// The path that stands for standard error.
+pub const STDERR: &str = "/dev/stderr";
 
 /// A provider. It has exactly one field beside its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,7 +160,7 @@ impl FileLogFormat {
         }
     }
 
-    pub(super) fn into_line_format(self, omit_empty_values: bool) -> LineFormat {
+    pub(crate) fn into_line_format(self, omit_empty_values: bool) -> LineFormat {
         let (in_text, in_json) = if omit_empty_values { ("", None) } else { ("-", Some("null")) };
         match self {
             Self::Text(text) => LineFormat::Text(if text.is_empty() { format::istio_text() } else { text }, in_text),

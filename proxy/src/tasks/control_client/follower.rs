@@ -24,6 +24,7 @@ impl Follower {
         shared.servers.stage(upserts, removals);
         shared.outputs.update(upserts, removals);
         shared.filters.update(&shared.config, shared.network().is_of_pod(), upserts, removals);
+        shared.outputs.follow_filters(|| shared.filters.access_logs());
         shared.policies.stage(upserts, removals);
         shared.gates.stage(upserts, removals);
         shared.istio.update(&shared.config, upserts, removals);

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::SystemTime};
 use isthmus_core::{
     model::{
         credential::Pem,
-        ingress::{CIPHER_SUITES, CURVES, CredentialSource, Termination, TlsVersion},
+        filter::TlsOptions,
+        ingress::{CIPHER_SUITES, CURVES, CredentialSource, ServerTls, Termination, TlsVersion},
     },
     name::SpiffeId,
 };
@@ -23,7 +24,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use super::client_verifier::ClientVerifier;
+use super::{client_verifier::ClientVerifier, signatures};
 use crate::tls::credentials::certified_key;
 
 /// The certificates and roots of a server.
@@ -51,21 +52,29 @@ pub(crate) struct Acceptor {
     pub(crate) config: Arc<ServerConfig>,
     pub(super) material: Material,
     admission: Admission,
+    keys: Vec<Arc<CertifiedKey>>,
+    verifier: Option<Arc<ClientVerifier>>,
 }
 
 impl Acceptor {
     pub(super) fn new(settings: &Termination, material: Material, reads_http: bool) -> Result<Self, String> {
-        let keys =
+        let keys: Vec<_> =
             material.certificates.iter().map(|pem| certified_key(pem).map(Arc::new)).collect::<Result<_, _>>()?;
         let verifier = settings.clients.as_ref().map(|clients| ClientVerifier::new(clients, &material.roots));
         let verifier = verifier.transpose()?.map(Arc::new);
-        let mut config = config(settings, Certificates(keys), verifier.clone()).map_err(|error| error.to_string())?;
+        let mut config =
+            config(settings, Certificates(keys.clone()), verifier.clone()).map_err(|error| error.to_string())?;
+        // A resumed session would skip the check of a client's certificate, which may have expired.
+        if settings.clients.is_none() {
+            config.ticketer = aws_lc_rs::Ticketer::new().map_err(|error| error.to_string())?;
+        }
         config.alpn_protocols = match settings.alpn.as_slice() {
             [] => default_alpn(reads_http).iter().map(|name| name.to_vec()).collect(),
             names => names.iter().map(|name| name.clone().into_bytes()).collect(),
         };
-        let admission: Admission = Box::new(move |chain| verifier.as_ref().is_none_or(|it| it.admits(chain)));
-        Ok(Self { config: Arc::new(config), material, admission })
+        let admitting = verifier.clone();
+        let admission: Admission = Box::new(move |chain| admitting.as_ref().is_none_or(|it| it.admits(chain)));
+        Ok(Self { config: Arc::new(config), material, admission, keys, verifier })
     }
 
     /// Returns the configuration for workloads of this cluster: for these, or for all.
@@ -79,7 +88,27 @@ impl Acceptor {
         let admission: Admission = Box::new(move |chain| {
             tls::verify_chain(&identity.trust(), chain, SystemTime::now()).is_ok_and(|id| allows(&id))
         });
-        Self { config, material: Material::default(), admission }
+        Self { config, material: Material::default(), admission, keys: vec![], verifier: None }
+    }
+
+    /// Returns the configuration for a handshake with the options of EnvoyFilters. `tls` is what it was made of.
+    ///
+    /// The options depend on the client's server name, so the result is not kept. It shares the keys and the tickets.
+    pub(crate) fn config_with(
+        &self,
+        tls: &ServerTls,
+        options: &TlsOptions,
+    ) -> Result<Arc<ServerConfig>, rustls::Error> {
+        let settings = match tls {
+            ServerTls::Terminate(settings) if *options != TlsOptions::default() => options.merged_into(settings),
+            _ => return Ok(Arc::clone(&self.config)),
+        };
+        let settings = settings.ok_or_else(|| rustls::Error::General("no version of TLS is left".into()))?;
+        let keys = self.keys.iter().map(|key| signatures::restrict(key, &options.signature_algorithms)).collect();
+        let mut patched = config(&settings, Certificates(keys), self.verifier.clone())?;
+        patched.alpn_protocols.clone_from(&self.config.alpn_protocols);
+        patched.ticketer = Arc::clone(&self.config.ticketer);
+        Ok(Arc::new(patched))
     }
 
     /// Returns true if a client that has shown these certificates to an earlier configuration would pass this one.
@@ -110,10 +139,6 @@ fn config(
     };
     let mut config = builder.with_cert_resolver(Arc::new(certificates));
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    // A resumed session would skip the check of a client's certificate, which may have expired.
-    if settings.clients.is_none() {
-        config.ticketer = aws_lc_rs::Ticketer::new()?;
-    }
     Ok(config)
 }
 

@@ -12,6 +12,8 @@
 //! | `placement` | where a script or an authorizer is inserted |
 //! | `replies` | direct responses and `local_reply_config` |
 //! | `connections` | the PROXY protocol, trusted hops, the request ID and idle timeouts |
+//! | `http_options`, `transport` | the options of HTTP, and those of TLS and TCP |
+//! | `access_logs` | `access_log` |
 //! | `authorization`, `compression` | `ext_authz` and `compressor` |
 //! | `switches` | the settings of routes that turn these two and scripts on or off |
 //! | `clusters` | the addresses of the servers that filters call |
@@ -19,6 +21,7 @@
 //! | `equivalents` | nothing: it names what to use in place of a refused patch |
 //! | `denial` | nothing: it keeps a refused authorizer from letting requests pass |
 
+mod access_logs;
 mod authorization;
 mod clusters;
 mod compression;
@@ -27,6 +30,7 @@ pub(crate) mod denial;
 mod equivalents;
 pub(super) mod header_scripts;
 mod headers;
+mod http_options;
 mod limits;
 mod lua;
 mod matching;
@@ -34,6 +38,7 @@ mod node;
 mod placement;
 mod replies;
 pub(crate) mod switches;
+mod transport;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -131,8 +136,19 @@ fn translate(patch: &Node<'_>, clusters: &Clusters<'_>) -> Translated<(Level, Ve
         ("CLUSTER", "ADD") => {
             Ok((Level::Listener, vec![], Vec::from_iter(clusters::for_scripts(patch)?.map(Action::Cluster))))
         }
+        ("CLUSTER", "MERGE") if patch.peek(http_options::is_default_of_cluster) => {
+            patch.ignore(&["match", "patch"]);
+            Ok((Level::Listener, vec![], vec![]))
+        }
+        ("FILTER_CHAIN", "MERGE") if !value.get("transport_socket").is_absent() => {
+            Ok((Level::Listener, vec![], Vec::from_iter(transport::tls(patch)?)))
+        }
         ("NETWORK_FILTER", "MERGE") => Ok((Level::Listener, vec![], network_filter(patch)?)),
-        ("LISTENER", "MERGE") => Ok((Level::Listener, vec![], connections::listener(&value)?)),
+        ("LISTENER", "MERGE") => {
+            let mut actions = connections::listener(&value)?;
+            actions.extend(transport::keepalive(&value.get("socket_options"))?);
+            Ok((Level::Listener, vec![], actions))
+        }
         ("LISTENER_FILTER", "INSERT_BEFORE" | "INSERT_AFTER" | "INSERT_FIRST" | "ADD") => {
             patch.at("match.listener").ignore(&["listener_filter"]);
             Ok((Level::Listener, vec![], Vec::from_iter(connections::listener_filter(&value)?)))
@@ -184,16 +200,28 @@ fn network_filter(patch: &Node<'_>) -> Translated<Vec<Action>> {
     filter.ignore(&["name"]);
     let (kind, config) = filter.get("typed_config").typed()?;
     if kind == "TcpProxy" {
-        return connections::tcp_proxy(patch, &config);
+        let mut actions = connections::tcp_proxy(patch, &config)?;
+        let server_name = matching::server_name(&patch.get("match"))?;
+        actions.extend(access_logs::translate(&config, server_name.as_ref(), true)?);
+        return Ok(actions);
     }
     if kind != "HttpConnectionManager" {
         return filter.untranslatable(&format!("the network filter {kind}"));
+    }
+    let routes = config.get("route_config");
+    if !routes.is_absent() {
+        return routes.refuse(
+            "it replaces all routes of the listener by Envoy's own, so no patch of this object applies; write the routes \
+             as a VirtualService, or pass the port by a TCP route to a proxy of your own if they end CONNECT tunnels",
+        );
     }
     let mut actions = replies::mappers(&config.get("local_reply_config"))?;
     actions.extend(headers::server(&config)?);
     actions.extend(connections::request_id(&config)?);
     // Only the settings of connections can depend on the server name. With others, `sni` stays unread and is refused.
     let server_name = if actions.is_empty() { matching::server_name(&patch.get("match"))? } else { None };
+    actions.extend(access_logs::translate(&config, server_name.as_ref(), false)?);
+    actions.extend(http_options::translate(&config, server_name.clone())?);
     actions.extend(connections::connection_manager(&config, server_name)?);
     Ok(actions)
 }

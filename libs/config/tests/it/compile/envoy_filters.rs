@@ -1,5 +1,7 @@
 //! EnvoyFilters that set something which the proxy has, in the forms that are in use.
 
+mod protocols;
+
 use std::time::Duration;
 
 use isthmus_config::compile::{Compiled, finding::Kind};
@@ -82,6 +84,7 @@ fn later_settings_of_connections_replace_earlier_ones() {
     ]));
     let usual = ConnectionSettings {
         trusted_proxies: Some(1),
+        trusts_peer: Some(false),
         keeps_request_id: Some(true),
         tcp_idle_timeout: Some(Duration::from_secs(86_400)),
         ..ConnectionSettings::default()
@@ -184,7 +187,7 @@ fn what_has_no_effect_gets_a_finding_that_names_the_equivalent() {
         (http_filter("", "a", "v3.JwtAuthentication"), Kind::FullyInvalid, "RequestAuthentication"),
         (http_filter("", "envoy.filters.http.cors", "v3.Cors"), Kind::FullyInvalid, "corsPolicy"),
         (manager("", "merge_slashes: true"), Kind::FullyInvalid, "pathNormalization"),
-        (manager("", "access_log: []"), Kind::FullyInvalid, "Telemetry"),
+        (manager("", "access_log: [{name: envoy.access_loggers.http_grpc}]"), Kind::FullyInvalid, "Telemetry"),
         (manager("context: SIDECAR_INBOUND", "xff_num_trusted_hops: 1"), Kind::FullyInvalid, "only an ingress"),
         (manager("context: SIDECAR_INBOUND", "use_remote_address: true"), Kind::FullyInvalid, "only an ingress"),
         (patch("CLUSTER", "", "MERGE", "connect_timeout: 1s"), Kind::FullyInvalid, "DestinationRule"),

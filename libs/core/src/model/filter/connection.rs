@@ -14,6 +14,13 @@ pub struct ConnectionSettings {
     pub proxy_header: Option<ProxyHeader>,
     /// Replaces `numTrustedProxies` at an ingress.
     pub trusted_proxies: Option<u32>,
+    /// True if an ingress takes its peer for one more trusted proxy, and leaves `x-forwarded-for` and `x-request-id` as they
+    /// are. This is `use_remote_address: false`. Since wire version 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusts_peer: Option<bool>,
+    /// True if an ingress does not append its peer to `x-forwarded-for`. Since wire version 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub skips_forwarded_for: Option<bool>,
     /// Replaces `forwardClientCertDetails` at an ingress.
     pub client_certificate: Option<ClientCertDetails>,
     /// True if an ingress keeps the `x-request-id` of its client.
@@ -36,6 +43,8 @@ impl ConnectionSettings {
         Self {
             proxy_header: later.proxy_header.or(self.proxy_header),
             trusted_proxies: later.trusted_proxies.or(self.trusted_proxies),
+            trusts_peer: later.trusts_peer.or(self.trusts_peer),
+            skips_forwarded_for: later.skips_forwarded_for.or(self.skips_forwarded_for),
             client_certificate: later.client_certificate.or(self.client_certificate),
             keeps_request_id: later.keeps_request_id.or(self.keeps_request_id),
             http_idle_timeout: later.http_idle_timeout.or(self.http_idle_timeout),

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_core::model::{
     StringMatch,
-    filter::{Action, ConnectionSettings, Direction, ProxyHeader, ScriptLimits},
+    filter::{Action, ConnectionSettings, Direction, ProxyHeader, ScriptLimits, TlsOptions},
     ingress::ClientCertDetails,
 };
 
@@ -60,14 +60,7 @@ pub(super) fn listener_filter(filter: &Node<'_>) -> Translated<Option<Action>> {
 
 /// Translates the fields of an `HttpConnectionManager` that are for whole connections.
 pub(super) fn connection_manager(config: &Node<'_>, server_name: Option<StringMatch>) -> Translated<Option<Action>> {
-    let use_remote_address = config.get("use_remote_address");
-    if !use_remote_address.flag_or(true)? {
-        return use_remote_address.refuse(
-            "an ingress always appends its peer to x-forwarded-for; set xff_num_trusted_hops to the number of proxies \
-             in front of it",
-        );
-    }
-    config.get("skip_xff_append").choice(&[("false", ())])?;
+    config.ignore(&["stat_prefix"]);
     // The header always has these parts of the certificate.
     let parts = config.get("set_current_client_cert_details");
     for name in ["subject", "cert", "dns", "uri"] {
@@ -77,6 +70,8 @@ pub(super) fn connection_manager(config: &Node<'_>, server_name: Option<StringMa
     }
     let settings = ConnectionSettings {
         trusted_proxies: config.get("xff_num_trusted_hops").optional(Node::number)?,
+        trusts_peer: config.get("use_remote_address").optional(|it| it.flag_or(true))?.map(|uses| !uses),
+        skips_forwarded_for: config.get("skip_xff_append").flag_or(false)?.then_some(true),
         client_certificate: config.get("forward_client_cert_details").optional(|it| it.choice(&CERTIFICATE_MODES))?,
         keeps_request_id: config.get("preserve_external_request_id").optional(|it| it.flag_or(false))?,
         http_idle_timeout: timeout(
@@ -118,18 +113,30 @@ pub(super) fn check_proxies(
         _ => all,
     });
     let named = patch.at("match.listener.filter_chain.filter.name");
-    let is_for_tcp = settings.tcp_idle_timeout.is_some();
+    let is_for_tcp = settings.tcp_idle_timeout.is_some()
+        || actions.iter().any(|action| matches!(action, Action::AccessLog { log, .. } if log.is_for_tcp));
     if !named.is_absent() && !actions.is_empty() && named.choice(&matching::NETWORK_FILTERS)? == is_for_tcp {
         return named.refuse("the value of the patch is for another network filter; name that one");
     }
-    let ConnectionSettings { proxy_header, trusted_proxies, client_certificate, .. } = settings;
-    if proxy_header.is_none() && trusted_proxies.is_none() && client_certificate.is_none() && !patch.peek(uses_peer) {
+    let ConnectionSettings { proxy_header, trusted_proxies, client_certificate, trusts_peer, .. } = settings;
+    // Istio's sidecars have `use_remote_address: false` anyway, so only `true` would change them.
+    let names_client = proxy_header.is_some()
+        || trusted_proxies.is_some()
+        || client_certificate.is_some()
+        || trusts_peer == Some(false);
+    let (reason, at_sidecars) = if names_client {
+        (
+            "only an ingress reads the PROXY protocol, x-forwarded-for and x-forwarded-client-cert of its clients",
+            "a sidecar learns the client from the ingress",
+        )
+    } else if actions.iter().any(sets_transport) {
+        ("only an ingress takes options of TLS and TCP", "sidecars always use TLS 1.3 and keepalive among themselves")
+    } else {
         return Ok(());
-    }
+    };
     let context = patch.at("match.context");
-    let reason = "only an ingress reads the PROXY protocol, x-forwarded-for and x-forwarded-client-cert of its clients";
     if !directions.contains(&Direction::Ingress) {
-        return context.refuse(format!("{reason}; a sidecar learns the client from the ingress, so write GATEWAY"));
+        return context.refuse(format!("{reason}; {at_sidecars}, so write GATEWAY"));
     }
     // The usual patch has no context, and selects an ingress by a label such as `istio: ingressgateway`.
     let names_ingress = |text: &String| text.contains("gateway") || text.contains("ingress");
@@ -140,12 +147,12 @@ pub(super) fn check_proxies(
     Ok(())
 }
 
-/// Returns true if a patch sets `use_remote_address`. An ingress always does what that asks for, and a sidecar never does.
-fn uses_peer(patch: &Node<'_>) -> bool {
-    patch.at("patch.value.typed_config").typed().is_ok_and(|(_, config)| !config.get("use_remote_address").is_absent())
+fn sets_transport(action: &Action) -> bool {
+    let Action::Protocol { options, .. } = action else { return false };
+    options.tcp_keepalive.is_some() || options.tls != TlsOptions::default()
 }
 
-fn timeout(written: &Node<'_>) -> Translated<Option<Duration>> {
+pub(super) fn timeout(written: &Node<'_>) -> Translated<Option<Duration>> {
     Ok(written.optional(Node::timeout)?.map(|timeout| timeout.min(MAX_TIMEOUT)))
 }
 

@@ -129,7 +129,8 @@ pub(super) fn headers(list: &Node<'_>) -> Translated<Vec<Condition>> {
     Ok(list.each(header)?.concat())
 }
 
-fn header(written: &Node<'_>) -> Translated<Vec<Condition>> {
+/// Translates a `HeaderMatcher`.
+pub(super) fn header(written: &Node<'_>) -> Translated<Vec<Condition>> {
     let property = Property::Header(written.get("name").text()?.to_ascii_lowercase());
     let (is_negated, string) = (written.get("invert_match").flag_or(false)?, written.get("string_match"));
     let ignores_case = string.get("ignore_case").flag_or(false)?;

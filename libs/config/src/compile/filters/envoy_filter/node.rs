@@ -105,7 +105,12 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn number<T: FromStr>(&self) -> Translated<T> {
-        self.text()?.parse().or_else(|_| self.refuse("write a whole number in the range of this field"))
+        let text = self.text()?;
+        // Helm writes large numbers with an exponent, which makes them floating-point numbers.
+        text.strip_suffix(".0")
+            .unwrap_or(&text)
+            .parse()
+            .or_else(|_| self.refuse("write a whole number in the range of this field"))
     }
 
     pub(super) fn number_or(&self, default: u32) -> Translated<u32> {

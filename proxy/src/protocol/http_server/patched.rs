@@ -1,4 +1,4 @@
-//! Serves a connection for which an EnvoyFilter sets idle timeouts. Other connections do not pay for this.
+//! Serves a connection for which an EnvoyFilter sets timeouts or options of HTTP. Other connections do not pay for this.
 
 use std::{
     cell::Cell,
@@ -10,33 +10,42 @@ use std::{
 };
 
 use futures_util::future::LocalBoxFuture;
-use isthmus_core::model::filter::ConnectionSettings;
+use isthmus_core::{model::filter::HttpOptions, request::filter::Chain};
 use isthmus_http::{
-    BodyError, Refusal, Request, Response, Service, Settings, Transport,
+    BodyError, Http2Options, Refusal, Request, Response, Service, Settings, Transport, Version,
     body::{Polled, Stream},
+    limits::HeadLimits,
 };
 
+use super::heads;
 use crate::protocol::{headers::REQUEST_ID, idle::IdleTimer, local_reply::local_reply};
 
 /// It stands for no limit, and cannot overflow the clock.
 const TEN_YEARS: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// Envoy's text.
+// Envoy's texts.
+const REQUEST_TIMEOUT: &str = "request timeout";
 const STREAM_TIMEOUT: &str = "stream timeout";
 
-/// The idle timeouts of a connection. Zero means no limit.
-pub(crate) struct IdleTimeouts {
+/// What EnvoyFilters set for an HTTP connection. A timeout of zero means no limit.
+#[derive(Default, PartialEq)]
+pub(crate) struct Patches {
     /// Time without an open request. `None`: the default.
-    pub(crate) connection: Option<Duration>,
+    pub(crate) idle_timeout: Option<Duration>,
     /// Time in which nothing of a request or its response passes. `None`: no limit.
-    stream: Option<Duration>,
+    stream_timeout: Option<Duration>,
+    pub(crate) options: HttpOptions,
 }
 
-impl IdleTimeouts {
-    /// `None`: the settings have none.
-    pub(crate) fn of(settings: &ConnectionSettings) -> Option<Box<Self>> {
-        let connection = settings.http_idle_timeout;
-        let stream = settings.stream_idle_timeout.filter(|timeout| !timeout.is_zero());
-        (connection.is_some() || stream.is_some()).then(|| Box::new(Self { connection, stream }))
+impl Patches {
+    /// Returns the patches of a connection to any of `ports`. `None`: it has none.
+    pub(crate) fn of(chain: &Chain, ports: &[u16], server_name: &str) -> Option<Box<Self>> {
+        let settings = chain.connection_settings(ports, server_name);
+        let patches = Self {
+            idle_timeout: settings.http_idle_timeout,
+            stream_timeout: settings.stream_idle_timeout.filter(|timeout| !timeout.is_zero()),
+            options: chain.protocol_options(ports, server_name).http,
+        };
+        (patches != Self::default()).then(|| Box::new(patches))
     }
 }
 
@@ -65,26 +74,36 @@ pub(super) async fn serve(
     transport: Box<dyn Transport>,
     service: Box<dyn AnyService>,
     mut settings: Settings,
-    timeouts: Box<IdleTimeouts>,
+    patches: Box<Patches>,
     mut shutdown: Pin<Box<dyn Future<Output = ()> + '_>>,
 ) {
-    if let Some(timeout) = timeouts.connection {
-        settings.idle_timeout = if timeout.is_zero() { TEN_YEARS } else { timeout.min(TEN_YEARS) };
-    }
-    let timer = IdleTimer::new(timeouts.connection);
-    let connection = Rc::new(Connection { service, timer, stream_timeout: timeouts.stream, open: Cell::new(0) });
+    let finite = |timeout: Duration| if timeout.is_zero() { TEN_YEARS } else { timeout.min(TEN_YEARS) };
+    settings.idle_timeout = patches.idle_timeout.map_or(settings.idle_timeout, finite);
+    settings.head_timeout = patches.options.head_timeout.map_or(settings.head_timeout, finite);
+    settings.max_streams = patches.options.max_streams.unwrap_or(settings.max_streams);
+    let timer = IdleTimer::new(patches.idle_timeout);
+    // Nothing touches this timer, so it measures the age.
+    let age = IdleTimer::new(patches.options.max_connection_duration);
+    let connection = Rc::new(Connection { service, timer, patches, open: Cell::new(0), requests: Cell::new(0) });
     // The server itself closes only an idle HTTP/1.1 connection.
     let ending = poll_fn(|context| match shutdown.as_mut().poll(context) {
         Poll::Ready(()) => Poll::Ready(()),
+        Poll::Pending if has_expired(age.as_deref(), context) => Poll::Ready(()),
         Poll::Pending => connection.poll_idle(context),
     });
-    isthmus_http::serve(transport, Timed(Rc::clone(&connection)), &settings, ending).await;
+    isthmus_http::serve(transport, Patched(Rc::clone(&connection)), &settings, ending).await;
+}
+
+fn has_expired(timer: Option<&IdleTimer>, context: &mut Context<'_>) -> bool {
+    timer.is_some_and(|timer| timer.poll_expired(context).is_ready())
 }
 
 struct Connection {
     service: Box<dyn AnyService>,
     timer: Option<Box<IdleTimer>>,
-    stream_timeout: Option<Duration>,
+    patches: Box<Patches>,
+    /// The requests that have begun.
+    requests: Cell<u32>,
     /// The requests that have not ended.
     open: Cell<usize>,
 }
@@ -115,7 +134,7 @@ impl OpenRequest {
     }
 
     fn has_expired(&self, context: &mut Context<'_>) -> bool {
-        self.timer.as_ref().is_some_and(|timer| timer.poll_expired(context).is_ready())
+        has_expired(self.timer.as_deref(), context)
     }
 }
 
@@ -127,15 +146,26 @@ impl Drop for OpenRequest {
 }
 
 #[derive(Clone)]
-struct Timed(Rc<Connection>);
+struct Patched(Rc<Connection>);
 
-impl Service for Timed {
+impl Service for Patched {
     fn call(&self, request: Request) -> impl Future<Output = Response> + 'static {
         let connection = Rc::clone(&self.0);
         connection.open.set(connection.open.get() + 1);
-        let timer = IdleTimer::new(connection.stream_timeout);
+        connection.requests.set(connection.requests.get().saturating_add(1));
+        let options = &connection.patches.options;
+        let is_last = options.max_requests.is_some_and(|limit| limit > 0 && connection.requests.get() >= limit);
+        let capitalizes_names = options.capitalizes_names == Some(true) && request.head.version != Version::Http2;
+        let timer = IdleTimer::new(connection.patches.stream_timeout);
         let open = Rc::new(OpenRequest { connection, timer, is_received: Cell::new(!request.body.is_stream()) });
-        respond(open, request)
+        async move {
+            let mut response = respond(open, request).await;
+            response.is_last |= is_last;
+            if capitalizes_names {
+                response.headers = heads::capitalized(&response.headers);
+            }
+            response
+        }
     }
 
     fn refuse(&self, refusal: Refusal) -> Response {
@@ -145,26 +175,47 @@ impl Service for Timed {
     fn idle_grace(&self) -> Duration {
         self.0.service.grace()
     }
+
+    fn head_limits(&self) -> HeadLimits {
+        heads::parser_limits(&self.0.patches.options)
+    }
+
+    fn http2_options(&self) -> Http2Options {
+        let HttpOptions { stream_window, connection_window, header_table_size, pings, .. } = self.0.patches.options;
+        let pings = pings.map(|pings| (pings.interval, pings.timeout));
+        Http2Options { stream_window, connection_window, header_table_size, pings }
+    }
 }
 
 async fn respond(open: Rc<OpenRequest>, mut request: Request) -> Response {
+    if let Err(refusal) = heads::admit(Rc::make_mut(&mut request.head), &open.connection.patches.options) {
+        return open.connection.service.refuse_request(refusal);
+    }
     let head = Rc::clone(&request.head);
     let exchange = request.exchange.clone();
     request.body = request.body.map_stream(|stream| Box::new(Upload { stream, open: Rc::clone(&open) }));
     let mut calling = open.connection.service.call_boxed(request);
+    let upload_timer =
+        IdleTimer::new(open.connection.patches.options.request_timeout.filter(|_| !open.is_received.get()));
     let answer = poll_fn(|context| match calling.as_mut().poll(context) {
-        Poll::Ready(response) => Poll::Ready(Some(response)),
-        Poll::Pending if open.has_expired(context) => Poll::Ready(None),
+        Poll::Ready(response) => Poll::Ready(Ok(response)),
+        Poll::Pending if open.has_expired(context) => Poll::Ready(Err(STREAM_TIMEOUT)),
+        Poll::Pending if !open.is_received.get() && has_expired(upload_timer.as_deref(), context) => {
+            Poll::Ready(Err(REQUEST_TIMEOUT))
+        }
         Poll::Pending => Poll::Pending,
     });
-    let Some(mut response) = answer.await else {
-        // As in Envoy, the status says who was silent.
-        let status = if open.is_received.get() { 504 } else { 408 };
-        let mut response = local_reply(&head, status, None, STREAM_TIMEOUT.as_bytes());
-        if let Some(id) = exchange.take_request_id() {
-            response.headers.append(REQUEST_ID, &id);
+    let mut response = match answer.await {
+        Ok(response) => response,
+        Err(text) => {
+            // As in Envoy, the status says who was silent.
+            let status = if open.is_received.get() { 504 } else { 408 };
+            let mut response = local_reply(&head, status, None, text.as_bytes());
+            if let Some(id) = exchange.take_request_id() {
+                response.headers.append(REQUEST_ID, &id);
+            }
+            return response;
         }
-        return response;
     };
     open.touch();
     response.body = response.body.map_stream(|stream| Box::new(Download { stream, open }));

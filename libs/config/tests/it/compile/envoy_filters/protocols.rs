@@ -1,0 +1,88 @@
+//! Options of TCP, TLS and HTTP, and access logs. The tests of the proxy compare their effects with Envoy.
+
+use std::time::Duration;
+
+use isthmus_config::compile::finding::Kind;
+use isthmus_core::{
+    model::{
+        TcpKeepalive,
+        filter::Action,
+        ingress::{Termination, TlsVersion},
+        legacy::SplitFilters,
+    },
+    request::filter::Chain,
+};
+
+use super::{compile, filters, manager, patch, resource};
+
+const LOG: &str = "access_log: [{typed_config: {'@type': v3.FileAccessLog, path: /dev/stdout}}]";
+
+fn tls(matching: &str, parameters: &str) -> String {
+    let config = format!("'@type': v3.DownstreamTlsContext, common_tls_context: {{tls_params: {{{parameters}}}}}");
+    patch("FILTER_CHAIN", matching, "MERGE", &format!("transport_socket: {{typed_config: {{{config}}}}}"))
+}
+
+#[test]
+fn lists_of_tls_are_added_to_those_of_the_gateway() {
+    let chain = Chain::new(filters(&[
+        &tls("", "ecdh_curves: [secp384r1]"),
+        &tls("listener: {filterChain: {sni: a.test}}", "tls_minimum_protocol_version: TLSv1_3"),
+    ]));
+    let server =
+        Termination { curves: vec!["P-256".into()], version: Some(TlsVersion::Tls12), ..Termination::default() };
+    let merged = |name| chain.protocol_options(&[443], name).tls.merged_into(&server);
+    assert_eq!(merged("b.test").unwrap().curves, ["P-256", "P-384"]);
+    assert_eq!(merged("a.test"), None);
+}
+
+#[test]
+fn socket_options_set_the_keepalive_of_their_port() {
+    let options = "socket_options: [{level: 1, name: 9, int_value: 1}, {level: 6, name: 4, int_value: 40}]";
+    let chain = Chain::new(filters(&[&patch("LISTENER", "listener: {portNumber: 9443}", "MERGE", options)]));
+    let wanted = TcpKeepalive { time: Some(Duration::from_secs(40)), ..TcpKeepalive::default() };
+    assert_eq!([80, 9443].map(|port| chain.protocol_options(&[port], "").tcp_keepalive), [None, Some(wanted)]);
+}
+
+#[test]
+fn both_halves_of_preserved_letter_case_are_accepted() {
+    let http1 = "http_protocol_options: {header_key_format: {stateful_formatter: \
+                 {name: preserve_case, typed_config: {'@type': v3.PreserveCaseFormatterConfig}}}}";
+    let options = format!("'@type': v3.HttpProtocolOptions, use_downstream_protocol_config: {{{http1}}}");
+    let cluster = format!("typed_extension_protocol_options: {{a: {{{options}}}}}");
+    assert_eq!(filters(&[&manager("", http1), &patch("CLUSTER", "", "MERGE", &cluster)]).len(), 1);
+    let with_more = patch("CLUSTER", "", "MERGE", &format!("{cluster}, connect_timeout: 1s"));
+    assert_eq!(compile(&[&with_more]).findings[0].kind, Kind::FullyInvalid);
+}
+
+#[test]
+fn a_tcp_proxy_has_a_log_of_its_own() {
+    let matching = "listener: {filterChain: {filter: {name: envoy.filters.network.tcp_proxy}}}";
+    let all = filters(&[&manager(matching, LOG).replace("HttpConnectionManager", "TcpProxy")]);
+    assert!(matches!(&all[0].action, Action::AccessLog { log, .. } if log.is_for_tcp));
+}
+
+#[test]
+fn neither_older_proxies_nor_node_proxies_get_the_logs_and_options_of_a_namespace() {
+    let all = resource(&compile(&[&manager("", &format!("{LOG}, max_request_headers_kb: 200"))]));
+    assert_eq!(all.filters.len(), 2);
+    let older = SplitFilters::from(&all);
+    assert!(older.filters.is_empty() && older.newer_filters.is_empty() && all.for_shared_process().is_empty());
+}
+
+#[test]
+fn what_differs_from_envoy_gets_a_finding() {
+    for (patch, kind, reason) in [
+        (tls("", "ecdh_curves: [P-521, P-384]"), Kind::Unsupported, "not offered: P-521"),
+        (tls("", "ecdh_curves: [P-521]"), Kind::FullyInvalid, "not offered: P-521"),
+        (tls("context: SIDECAR_INBOUND", "ecdh_curves: [P-384]"), Kind::FullyInvalid, "only an ingress"),
+        (manager("", "max_request_headers_kb: 8192"), Kind::Unsupported, "maximum of 1024"),
+        (manager("", "http2_protocol_options: {max_concurrent_streams: 0}"), Kind::FullyInvalid, "at least 1"),
+        (manager("", "route_config: {virtual_hosts: []}"), Kind::FullyInvalid, "VirtualService"),
+        (manager("", "upgrade_configs: [{upgrade_type: CONNECT}]"), Kind::FullyInvalid, "as TCP"),
+        (manager("", &LOG.replace("/dev/stdout", "/var/log/a")), Kind::FullyInvalid, "root namespace"),
+    ] {
+        let compiled = compile(&[&patch]);
+        let [finding] = &compiled.findings[..] else { panic!("{patch}: {:?}", compiled.findings) };
+        assert!(finding.kind == kind && finding.reason.contains(reason), "{finding}");
+    }
+}
