@@ -28,6 +28,9 @@ impl Envoy {
                 clusters.push(merge(cluster(&name, inner), json!({ "transport_socket": client })));
                 listeners.push((inner, json!({ "filters": filters, "transport_socket": server })));
                 listeners.push((outer, json!({ "filters": [tcp_proxy(&name)] })));
+            } else if filters.is_object() {
+                // This is a whole filter chain, which may have TLS of its own.
+                listeners.push((outer, filters.clone()));
             } else {
                 listeners.push((outer, json!({ "filters": filters })));
             }
@@ -42,6 +45,7 @@ impl Envoy {
         let config = json!({ "static_resources": { "listeners": listeners, "clusters": clusters } }).to_string();
         let mut process = Command::new("envoy")
             .args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "error", "--config-yaml", &config])
+            .args(["--file-flush-interval-msec", "20"])
             .kill_on_drop(true)
             .spawn()
             .expect("envoy is not in PATH; ./test.sh installs it into target/tools/bin");
