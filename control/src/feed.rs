@@ -28,6 +28,9 @@ use tonic::{Request, Response, Status, Streaming};
 use self::{downgrade::OldForms, session::Session};
 use crate::reconciler::Handle;
 
+/// The largest message of a client. The hello of an ingress lists each of its routes and keys, in about 100 bytes.
+pub(crate) const MAX_REQUEST_BYTES: usize = 24 << 20;
+
 /// The gRPC service on port 15012.
 #[derive(Clone)]
 pub struct Service {

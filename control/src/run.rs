@@ -91,7 +91,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let events = cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain)));
     let trust_domain = config.common.cluster.trust_domain(&config.common.mesh);
     let feed = feed::Service::new(reconciler.clone(), trust_domain, drain.clone()).with_events(events.clone());
-    let routes = routes.add_service(FeedServer::new(feed));
+    let routes = routes.add_service(FeedServer::new(feed).max_decoding_message_size(crate::feed::MAX_REQUEST_BYTES));
     serve(&config, routes, (ca, active_state), &identity, (reconciler.clone(), authority.ca()), (&mut tasks, &drain))?;
     let admin = admin.metrics(GaugeSource::new(reconciler.clone()));
     let options =

@@ -58,6 +58,7 @@ use isthmus_core::{
     failover_policy::WhenNothingHealthy,
     model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
+    persistent_map::PersistentMap,
     request::{external_hosts::ExternalHosts, route::RouteTable, spill::Experience},
 };
 use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
@@ -211,7 +212,7 @@ pub(crate) struct Snapshot {
     pub(crate) scope: Arc<SidecarScope>,
     context: Arc<Context>,
     /// The resources that belong to no service, by key.
-    others: Arc<BTreeMap<Arc<str>, Body>>,
+    others: PersistentMap<Arc<str>, Body>,
     /// True once the feed was complete.
     pub(crate) synced: bool,
     /// Counts the updates that changed services, endpoints or settings, and not only where requests go.
@@ -237,7 +238,7 @@ impl Snapshot {
             routed_names: Arc::default(),
             scope: Arc::default(),
             context: Arc::new(Context::new(common, workers)),
-            others: Arc::default(),
+            others: PersistentMap::default(),
             synced: false,
             generation: 0,
             names_version: 0,

@@ -1,8 +1,9 @@
-//! What clients of earlier wire versions get: fewer kinds of resources, and filters and waypoints in their old forms.
+//! What clients of earlier wire versions get: fewer kinds of resources, and filters, waypoints and Gateways in old forms.
 //!
 //! The compiler and the snapshot have only the current forms. An old form is made when the first such client needs it, and
 //! all streams share it. Where an older proxy cannot enforce a protection, its form denies the requests.
 
+mod gateways;
 mod single_stage;
 mod waypoints;
 
@@ -11,7 +12,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_core::model::{Resource, is_default, legacy::SplitFilters, security::Security};
+use isthmus_core::model::{Resource, ingress::IngressRoutes, is_default, legacy::SplitFilters, security::Security};
 use isthmus_wire::buckets;
 use parking_lot::Mutex;
 
@@ -26,8 +27,8 @@ pub(super) struct OldForms(Arc<Mutex<HashMap<Arc<str>, OldForm>>>);
 
 struct OldForm {
     source: Weak<VersionedResource>,
-    /// The version of the mesh's policies, if the form depends on them.
-    mesh_version: Option<u64>,
+    /// The version of the other resources that the form depends on: the mesh's policies, or the routes of a Gateway.
+    other_version: Option<u64>,
     encoded: Arc<VersionedResource>,
 }
 
@@ -56,6 +57,11 @@ impl Downgrade {
         if self.wire_version <= 1 { Audience::OlderGateways } else { Audience::Gateways }
     }
 
+    /// Returns the key of the resource in which the client gets what a key of the snapshot has.
+    pub(super) fn key<'a>(&self, key: &'a str) -> &'a str {
+        if self.wire_version >= CURRENT_FORMS { key } else { IngressRoutes::gateway_of(key).unwrap_or(key) }
+    }
+
     /// Returns a resource with the encoding that the client reads, and with the version of that encoding.
     pub(super) fn resource(&self, snapshot: &Snapshot, key: &str) -> Option<Arc<VersionedResource>> {
         let source = snapshot.get(key)?;
@@ -63,6 +69,19 @@ impl Downgrade {
             _ if self.wire_version >= CURRENT_FORMS => Arc::clone(source),
             Resource::Filters(filters) => {
                 self.forms.of(source, None, || serde_json::to_vec(&SplitFilters::from(filters)))
+            }
+            Resource::IngressRoutes(_) => return None,
+            Resource::Ingress(gateway) => {
+                let prefix = IngressRoutes::key_prefix(key);
+                let routes: Vec<_> = snapshot.unbucketed_with(&prefix).collect();
+                if routes.is_empty() {
+                    return Some(Arc::clone(source));
+                }
+                let version = routes.iter().map(|one| one.version).fold(0, u64::wrapping_add);
+                self.forms.of(source, Some(version), || {
+                    let routes = routes.iter().filter_map(|one| IngressRoutes::of(&one.resource)).collect();
+                    serde_json::to_vec(&Resource::Ingress(gateways::joined(gateway, routes).into()))
+                })
             }
             Resource::Security(own) if !is_default(&own.waypoints) => {
                 let mesh = snapshot.get(&Security::key(None));
@@ -81,14 +100,14 @@ impl OldForms {
     fn of(
         &self,
         source: &Arc<VersionedResource>,
-        mesh_version: Option<u64>,
+        other_version: Option<u64>,
         encode: impl FnOnce() -> serde_json::Result<Vec<u8>>,
     ) -> Arc<VersionedResource> {
         let weak = Arc::downgrade(source);
         let mut forms = self.0.lock();
         if let Some(form) = forms.get(&source.key)
             && form.source.ptr_eq(&weak)
-            && form.mesh_version == mesh_version
+            && form.other_version == other_version
         {
             return Arc::clone(&form.encoded);
         }
@@ -110,7 +129,7 @@ impl OldForms {
             let remaining = forms.len();
             forms.reserve(remaining);
         }
-        forms.insert(Arc::clone(&source.key), OldForm { source: weak, mesh_version, encoded: Arc::clone(&encoded) });
+        forms.insert(Arc::clone(&source.key), OldForm { source: weak, other_version, encoded: Arc::clone(&encoded) });
         encoded
     }
 }

@@ -267,7 +267,8 @@ impl Progress {
 
     /// Adds the scoped resources that have changed. Returns false if the message is full.
     fn add_scoped(&mut self, snapshot: &Snapshot, part: &mut Part) -> bool {
-        for resource in self.scoped.upserts(snapshot) {
+        self.scoped.find_changes(snapshot, &self.downgrade);
+        while let Some(resource) = self.scoped.next_upsert(snapshot, &self.downgrade) {
             if part.bytes > MAX_MESSAGE_BYTES {
                 return false;
             }

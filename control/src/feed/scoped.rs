@@ -14,12 +14,16 @@ use isthmus_core::{
         ingress::{SHARED_NAMESPACES, Settings},
     },
     name::{ServiceName, SpiffeId},
+    persistent_map::PersistentMap,
 };
 
+use super::downgrade::Downgrade;
 use crate::reconciler::snapshot_cache::{Snapshot, VersionedResource};
 
 /// The most subscriptions of one stream. Further ones are ignored.
 const MAX_SUBSCRIPTIONS: usize = 4096;
+/// For a client with up to this many resources, looking at all of them is cheaper than comparing two snapshots.
+const MAX_LISTED: usize = 64;
 
 /// What a client gets and has of these resources.
 #[derive(Default)]
@@ -32,6 +36,12 @@ pub(super) struct Scoped {
     has_new_subscription: bool,
     /// The versions that it has.
     known: BTreeMap<String, u64>,
+    /// The resources for which `due` and `gone` are complete. `None`: all keys have to be looked at.
+    compared: Option<PersistentMap<Arc<str>, Arc<VersionedResource>>>,
+    /// The keys of which it may have another version than it should.
+    due: BTreeSet<String>,
+    /// The keys that it has and does not get any more.
+    gone: BTreeSet<String>,
 }
 
 impl Scoped {
@@ -93,7 +103,10 @@ impl Scoped {
                 );
                 return;
             }
-            self.has_new_subscription |= self.subscriptions.insert(key);
+            if self.subscriptions.insert(key.clone()) {
+                self.has_new_subscription = true;
+                self.due.insert(key);
+            }
         }
     }
 
@@ -106,16 +119,50 @@ impl Scoped {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Returns the resources that the client lacks.
-    pub(super) fn upserts(&self, snapshot: &Snapshot) -> Vec<Arc<VersionedResource>> {
-        let by_prefix = self.prefixes.iter().flat_map(|prefix| snapshot.unbucketed_with(prefix));
-        let all = by_prefix.chain(self.subscriptions.iter().filter_map(|key| snapshot.get(key)));
-        all.filter(|resource| self.known.get(&*resource.key) != Some(&resource.version)).cloned().collect()
+    fn gets(&self, key: &str) -> bool {
+        self.has_prefix_of(key) || self.subscriptions.contains(key)
+    }
+
+    /// Finds the keys that [`Self::next_upsert`] has to look at.
+    pub(super) fn find_changes(&mut self, snapshot: &Snapshot, downgrade: &Downgrade) {
+        let all = snapshot.unbucketed();
+        let compared = self.compared.take();
+        let keys: Vec<&str> = match &compared {
+            Some(old) => {
+                all.changes_since(old, Arc::ptr_eq).map(|(key, _)| &**key).filter(|key| self.gets(key)).collect()
+            }
+            None => {
+                self.due.extend(self.known.keys().chain(&self.subscriptions).cloned());
+                self.prefixes.iter().flat_map(|prefix| all.with_prefix(prefix)).map(|(key, _)| &**key).collect()
+            }
+        };
+        self.due.extend(keys.into_iter().map(|key| downgrade.key(key).to_owned()));
+        self.compared = (self.known.len().max(self.due.len()) > MAX_LISTED).then(|| all.clone());
+    }
+
+    /// Returns a resource that the client lacks. It returns the same resource until that is marked as sent.
+    pub(super) fn next_upsert(&mut self, snapshot: &Snapshot, downgrade: &Downgrade) -> Option<Arc<VersionedResource>> {
+        while let Some(key) = self.due.pop_first() {
+            self.gone.remove(&key);
+            let resource = if self.gets(&key) { downgrade.resource(snapshot, &key) } else { None };
+            match resource {
+                Some(resource) if self.known.get(&key) != Some(&resource.version) => {
+                    self.due.insert(key);
+                    return Some(resource);
+                }
+                None if self.known.contains_key(&key) => {
+                    self.gone.insert(key);
+                }
+                _ => {}
+            }
+        }
+        None
     }
 
     /// Sends everything again, to a client that has merged a partial snapshot with what it had.
     pub(super) fn forget_versions(&mut self) {
         self.known.values_mut().for_each(|version| *version = 0);
+        self.compared = None;
     }
 
     pub(super) fn mark_sent(&mut self, resource: &VersionedResource) {
@@ -129,9 +176,7 @@ impl Scoped {
         let is_kept = |key: &str| {
             snapshot.partial && [Pods::KEY_PREFIX, Listeners::KEY_PREFIX].iter().any(|kind| key.starts_with(kind))
         };
-        let gets =
-            |key: &str| (self.has_prefix_of(key) || self.subscriptions.contains(key)) && snapshot.get(key).is_some();
-        let removals: Vec<_> = self.known.keys().filter(|key| !gets(key) && !is_kept(key)).cloned().collect();
+        let removals: Vec<_> = self.gone.extract_if(.., |key| !is_kept(key)).collect();
         for key in &removals {
             self.known.remove(key);
         }

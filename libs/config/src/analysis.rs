@@ -193,7 +193,7 @@ impl Contents {
         if is_error { Level::Error } else { Level::Warning }
     }
 
-    fn of_missing_port(&self, (origin, reason): (&str, String)) -> Option<Message> {
+    fn of_missing_port(&self, (origin, reason): (String, String)) -> Option<Message> {
         let (object, rule) = origin.rsplit_once(' ')?;
         let ((file, _), document) =
             self.documents.iter().find(|(_, one)| object.ends_with(&one.name) && title(one) == object)?;

@@ -28,6 +28,7 @@
 //! | `service_import`, `service`, `service_index` | one service, with its endpoints, its export and its import |
 //! | `compiled`, `splits` | the output; the weights of a rollout, for callers in other clusters |
 //! | `script_references` | the ports, routes and hosts that scripts name |
+//! | `attachments` | the routes that are attached to each Gateway |
 //! | `shared`, `shared_sources` | what belongs to no service, and what its compilers have read |
 //! | [`ingress`], `sidecar`, `client_secrets` | Gateways and Ingresses; Sidecar objects; the Secrets of DestinationRules |
 //! | `filters`, [`security`], `telemetry` | the policies that select workloads |
@@ -37,6 +38,7 @@
 //! | `postponed`, `shared_objects`, `compilation` | the steps of one run |
 
 mod ambient_namespaces;
+mod attachments;
 pub mod authorization;
 mod check;
 mod client_secrets;
@@ -72,6 +74,7 @@ mod unused_delegates;
 mod waypoints;
 mod workload_resources;
 
+pub(crate) use self::compiled::whole_gateways;
 pub(crate) use self::filters::envoy_filter::denial::CONSEQUENCE as DENIAL_CONSEQUENCE;
 pub use self::{
     compilation::Compilation,

@@ -115,6 +115,8 @@ pub enum Resource {
     Telemetry(Box<Telemetry>),
     /// A Gateway, for the ingresses that may serve it.
     Ingress(Box<ingress::Ingress>),
+    /// The HTTP routes of one object at a Gateway that has many.
+    IngressRoutes(Box<ingress::IngressRoutes>),
     /// The settings of all ingresses. There is at most one.
     IngressSettings(ingress::Settings),
     /// The content of a Secret, for the proxies of one service account.
@@ -190,6 +192,7 @@ impl Resource {
             Self::NodePod(pod) => pod.key(),
             Self::Telemetry(telemetry) => Telemetry::key(telemetry.namespace.as_deref()),
             Self::Ingress(ingress) => ingress.key(),
+            Self::IngressRoutes(routes) => routes.key(),
             Self::IngressSettings(_) => ingress::Settings::KEY.into(),
             Self::Credential(credential) => credential.key(),
             Self::Filters(filters) => filter::Filters::key(filters.namespace.as_deref()),

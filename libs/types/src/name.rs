@@ -166,6 +166,12 @@ impl ServiceName {
         Self { text: [namespace, "\0", name].concat().into(), namespace_length: namespace.len() }
     }
 
+    /// Returns where the names of a namespace begin in a sorted collection. It is not the name of any service.
+    #[must_use]
+    pub fn lower_bound(namespace: &str) -> Self {
+        Self::from_parts(namespace, "")
+    }
+
     /// Makes a name of its two parts.
     ///
     /// # Errors

@@ -23,6 +23,6 @@ pub(super) fn of(table: &Table, chain: Option<&Chain>, address: Address, server_
 /// Returns the ports by which a patch may name a listener: its own, and that of its Gateway.
 pub(super) fn ports(table: &Table, address: Address) -> [u16; 2] {
     let (_, port) = address;
-    let server = table.ports.get(&address).and_then(|port| port.listener.servers.first());
-    [port, server.map_or(port, |server| server.port)]
+    let of_gateway = table.ports.get(&address).map(|port| port.listener.port);
+    [port, of_gateway.unwrap_or(port)]
 }

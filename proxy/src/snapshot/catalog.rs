@@ -47,7 +47,7 @@ pub(crate) struct Catalog {
     /// The locality of this node, if control knows it.
     pub(super) locality: Option<Locality>,
     /// The resources that belong to no service, by key.
-    pub(super) others: Arc<BTreeMap<Arc<str>, Body>>,
+    pub(super) others: PersistentMap<Arc<str>, Body>,
     pub(super) synced: bool,
     pub(super) generation: u64,
 }
@@ -191,7 +191,7 @@ impl CatalogBuilder {
         }
         staged.is_new_generation |=
             !key.starts_with("cluster/") && !key.starts_with("node/") && ![Drained::KEY, Fences::KEY].contains(&&*key);
-        let others = Arc::make_mut(&mut self.catalog.others);
+        let others = &mut self.catalog.others;
         match new {
             Some((_, body)) => drop(others.insert(key, body)),
             None => drop(others.remove(&key)),

@@ -143,7 +143,7 @@ impl View {
         snapshot.workloads = catalog.workloads.clone();
         snapshot.wholes = catalog.wholes.clone();
         snapshot.istio = catalog.istio.clone();
-        snapshot.others = Arc::clone(&catalog.others);
+        snapshot.others = catalog.others.clone();
         snapshot.synced = catalog.synced;
         snapshot.generation = catalog.generation + self.label_changes;
         if snapshot.context.addressing == Addressing::Captured {

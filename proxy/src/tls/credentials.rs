@@ -47,12 +47,16 @@ impl Credentials {
                 _ => drop(self.by_name.write().insert(credential.name.clone(), Arc::new(pem.clone()))),
             }
         }
-        // The name follows namespace and service account.
-        for name in removals.iter().filter_map(|key| key.strip_prefix("credential/")?.splitn(3, '/').nth(2)) {
+        for name in removals.iter().filter_map(|key| name_in(key)) {
             self.by_name.write().remove(name);
         }
         refusals
     }
+}
+
+/// Returns the name in the key of a credential. It follows the namespace and the service account.
+pub(crate) fn name_in(key: &str) -> Option<&str> {
+    key.strip_prefix("credential/")?.splitn(3, '/').nth(2)
 }
 
 /// Returns the certificate chain with its key, or why they cannot be used.

@@ -2,6 +2,7 @@
 //! describes. Connections look them up for each handshake and each request, so a change closes none that it still admits.
 
 mod acceptor;
+mod acceptors;
 mod client_certificate;
 mod client_verifier;
 mod distinguished_name;
@@ -9,29 +10,26 @@ mod files;
 mod handshake;
 mod signatures;
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use isthmus_core::{
     model::{
         InboundListener, Resource,
-        ingress::{CredentialSource, Ingress, ServerTls, Settings},
+        ingress::{Ingress, IngressRoutes, ServerTls, Settings},
     },
-    request::ingress::{self, Address, Listener},
+    request::ingress::{self, Address, Listener, ListenersBuilder},
     statement::Protocol,
 };
 use isthmus_runtime::{feed::Upsert, identity::Identity};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::acceptors::{Acceptors, ByPosition, Sources};
 pub(crate) use self::{acceptor::Acceptor, client_certificate::ClientCertificate, handshake::Handshake};
-use self::{acceptor::Material, files::Files};
 use crate::{
     config::{self, Config},
-    tls::credentials::Credentials,
+    tls::credentials::{Credentials, name_in},
 };
 
 /// All listeners, with the settings.
@@ -58,14 +56,14 @@ impl Table {
 
 /// A listener, with the TLS configuration of each server.
 pub(crate) struct Port {
-    pub(crate) listener: Listener,
-    acceptors: Vec<Option<Arc<Acceptor>>>,
+    pub(crate) listener: Arc<Listener>,
+    acceptors: ByPosition,
 }
 
 impl Port {
     /// Returns the TLS configuration of a server. `None`: it terminates no TLS, or lacks a certificate.
     pub(crate) fn acceptor(&self, server: usize) -> Option<&Arc<Acceptor>> {
-        self.acceptors.get(server)?.as_ref()
+        self.acceptors.get(&server)
     }
 }
 
@@ -77,17 +75,16 @@ pub(crate) struct Servers {
     inputs: Mutex<Inputs>,
 }
 
-/// By the settings, and by whether the server reads HTTP.
-type Acceptors = HashMap<(ServerTls, bool), Arc<Acceptor>>;
-
 #[derive(Default)]
 struct Inputs {
-    gateways: BTreeMap<Arc<str>, Ingress>,
+    /// By key. `None` stands for a removal.
+    changed_gateways: BTreeMap<Arc<str>, Option<Ingress>>,
+    listeners: ListenersBuilder,
     settings: Settings,
     inbound: Vec<InboundListener>,
-    files: Files,
     acceptors: Acceptors,
     has_changed: bool,
+    has_new_files: bool,
 }
 
 impl Servers {
@@ -99,19 +96,30 @@ impl Servers {
     /// Takes note of an update of the feed.
     pub(crate) fn stage(&self, upserts: &[Upsert], removals: &[String]) {
         let inputs = &mut *self.inputs.lock();
-        for Upsert { key, resource, .. } in upserts {
+        for Upsert { key, resource, body, .. } in upserts {
             match resource {
-                Resource::Ingress(gateway) => drop(inputs.gateways.insert(Arc::clone(key), Ingress::clone(gateway))),
+                Resource::Ingress(gateway) => {
+                    inputs.changed_gateways.insert(Arc::clone(key), Some(Ingress::clone(gateway)));
+                }
+                Resource::IngressRoutes(routes) => {
+                    let body = body.clone();
+                    inputs.listeners.set_routes(routes, move || IngressRoutes::of(&body.resource()?).cloned());
+                }
                 Resource::IngressSettings(settings) => inputs.settings = *settings,
-                Resource::Credential(_) => {}
+                Resource::Credential(credential) => inputs.acceptors.note_credential(&credential.name),
                 _ => continue,
             }
             inputs.has_changed = true;
         }
         for key in removals.iter().filter(|key| isthmus_wire::buckets::is_scoped(key)) {
-            inputs.gateways.remove(key.as_str());
             if key == Settings::KEY {
                 inputs.settings = Settings::default();
+            } else if let Some(name) = name_in(key) {
+                inputs.acceptors.note_credential(name);
+            } else if IngressRoutes::gateway_of(key).is_some() {
+                inputs.listeners.remove_routes(key);
+            } else if key.starts_with("ingress/") {
+                inputs.changed_gateways.insert(key.as_str().into(), None);
             }
             inputs.has_changed = true;
         }
@@ -125,12 +133,16 @@ impl Servers {
         }
     }
 
-    /// Takes note of changes in the files with certificates. Returns true if there are any.
+    /// Takes note of changes in the files with certificates. Returns true if they are to be published now.
     pub(crate) fn stage_files(&self) -> bool {
-        let mut inputs = self.inputs.lock();
-        let have_changed = inputs.files.have_changed();
-        inputs.has_changed |= have_changed;
-        have_changed
+        let inputs = &mut *self.inputs.lock();
+        if !inputs.acceptors.have_files_changed() {
+            return false;
+        }
+        // In the middle of an update of the feed, a Gateway may lack its routes. So the files wait once for its end.
+        let has_waited = std::mem::replace(&mut inputs.has_new_files, true);
+        let is_updating = std::mem::replace(&mut inputs.has_changed, true);
+        has_waited || !is_updating
     }
 
     /// Puts the changes in force.
@@ -139,88 +151,48 @@ impl Servers {
         if !std::mem::take(&mut inputs.has_changed) {
             return;
         }
-        let sources = Sources { previous: std::mem::take(&mut inputs.acceptors), credentials, identity };
-        inputs.files = Files::default();
+        let sources = Sources { credentials, identity };
+        if std::mem::take(&mut inputs.has_new_files) {
+            inputs.acceptors.forget_files();
+        }
         self.table.store(Arc::new(match &config.ingress {
-            Some(own) => inputs.ingress_table(config, own, &sources),
-            None => inputs.sidecar_table(&sources),
+            Some(own) => inputs.ingress_table(config, own, sources),
+            None => inputs.sidecar_table(sources),
         }));
         self.changes.send_replace(());
     }
 }
 
-/// Where the TLS configurations of a new table come from.
-struct Sources<'a> {
-    previous: Acceptors,
-    credentials: &'a Credentials,
-    identity: &'a Identity,
-}
-
 impl Inputs {
-    fn ingress_table(&mut self, config: &Config, own: &config::Ingress, sources: &Sources<'_>) -> Table {
+    fn ingress_table(&mut self, config: &Config, own: &config::Ingress, sources: Sources<'_>) -> Table {
         let Config { namespace, labels, .. } = config;
-        let selected = self.gateways.values().filter(|gateway| gateway.selects(namespace, labels)).collect();
-        let listeners = ingress::listeners(selected, |gateway, port| {
-            gateway.target_port(port, namespace, labels).unwrap_or_else(|| own.target_port(port))
-        });
+        for (key, gateway) in std::mem::take(&mut self.changed_gateways) {
+            match gateway.filter(|gateway| gateway.selects(namespace, labels)) {
+                Some(gateway) => self.listeners.set_gateway(&gateway, |port| {
+                    gateway.target_port(port, namespace, labels).unwrap_or_else(|| own.target_port(port))
+                }),
+                None => self.listeners.remove_gateway(&key),
+            }
+        }
+        let listeners = self.listeners.build();
+        self.acceptors.update(&mut self.listeners, sources);
         let mut ports = BTreeMap::new();
         for (address, listener) in listeners {
-            let acceptors =
-                listener.servers.iter().map(|it| self.acceptor(it.port, &it.tls, it.streams.is_none(), sources));
-            ports.insert(address, Port { acceptors: acceptors.collect(), listener });
+            let has_tls = listener.protocol == ingress::Protocol::Tls;
+            let acceptors = if has_tls { self.acceptors.at(address) } else { ByPosition::default() };
+            ports.insert(address, Port { listener, acceptors });
         }
         let settings = Settings { topology: own.topology.unwrap_or(self.settings.topology), ..self.settings };
         Table { ports, settings, ..Table::default() }
     }
 
-    fn sidecar_table(&mut self, sources: &Sources<'_>) -> Table {
+    fn sidecar_table(&mut self, sources: Sources<'_>) -> Table {
+        self.acceptors.forget_files();
         let inbound = self.inbound.clone().into_iter().map(|listener| {
-            let acceptor = self.acceptor(listener.port, &listener.tls, listener.protocol == Protocol::Http, sources);
+            let acceptor =
+                self.acceptors.load(listener.port, &listener.tls, listener.protocol == Protocol::Http, sources);
             (listener.port, InboundPort { listener, acceptor })
         });
         Table { inbound: inbound.collect(), settings: self.settings, ..Table::default() }
-    }
-
-    /// Returns the TLS configuration of a server. The previous one stays if nothing has changed, so that sessions can be
-    /// resumed, and if the new certificates are invalid.
-    fn acceptor(
-        &mut self,
-        port: u16,
-        tls: &ServerTls,
-        reads_http: bool,
-        sources: &Sources<'_>,
-    ) -> Option<Arc<Acceptor>> {
-        let (Sources { previous, credentials, identity }, key) = (sources, &(tls.clone(), reads_http));
-        let known = self.acceptors.get(key).or_else(|| previous.get(key)).cloned();
-        let acceptor = match tls {
-            ServerTls::None | ServerTls::Passthrough => return None,
-            ServerTls::Mesh { clients } => {
-                known.unwrap_or_else(|| Acceptor::mesh(identity, clients, reads_http).into())
-            }
-            ServerTls::Terminate(settings) => {
-                let warn = |reason: &String| tracing::warn!(port, reason, "a server's certificates cannot be used");
-                let material = Material::load(settings, |source| match source {
-                    CredentialSource::Feed(name) => credentials.get(name).ok_or_else(|| {
-                        format!(
-                            "control has sent no Secret {name}; check that it exists and that this proxy may read it"
-                        )
-                    }),
-                    CredentialSource::Files { chain, key, roots, revocations } => {
-                        let paths = [chain, key, roots, revocations];
-                        paths.iter().try_for_each(|path| credentials.check_file(path))?;
-                        self.files.read(paths)
-                    }
-                });
-                let material = material.inspect_err(warn).ok()?;
-                match known {
-                    Some(known) if known.material == material => known,
-                    _ => {
-                        Acceptor::new(settings, material, reads_http).inspect_err(warn).ok().map(Arc::new).or(known)?
-                    }
-                }
-            }
-        };
-        self.acceptors.insert(key.clone(), Arc::clone(&acceptor));
-        Some(acceptor)
     }
 }

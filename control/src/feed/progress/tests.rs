@@ -1,7 +1,11 @@
 use std::collections::{BTreeMap, HashMap};
 
 use isthmus_core::{
-    model::{Endpoints, Failover, Node, Resource, TransitExclusion, credential::Credential, ingress::Ingress},
+    model::{
+        Endpoints, Failover, Node, Resource, TransitExclusion,
+        credential::Credential,
+        ingress::{AttachedHost, Ingress, IngressRoutes, Server},
+    },
     name::{Locality, ServiceName},
 };
 use proptest::prelude::*;
@@ -409,5 +413,35 @@ proptest! {
         }
         client.catch_up(cache.snapshot());
         prop_assert_eq!(client.versions, expected(cache.snapshot(), role));
+    }
+}
+
+#[test]
+fn an_ingress_gets_only_the_routes_that_changed_and_an_older_one_the_whole_gateway() {
+    let servers = vec![Server { id: 7, ..Server::default() }];
+    let gateway = Ingress { namespace: "shop".into(), name: "g".into(), servers, ..Ingress::default() };
+    let site = |number: usize| {
+        let attached = AttachedHost { server: 7, hosts: vec![format!("site-{number}.test")], ..Default::default() };
+        let object = format!("VirtualService/shop/site-{number}");
+        let routes =
+            IngressRoutes { gateway: gateway.key(), object, virtual_hosts: vec![attached], ..Default::default() };
+        Resource::IngressRoutes(routes.into())
+    };
+    let resources = |sites: std::ops::Range<usize>| {
+        Vec::from_iter(sites.map(site).chain([Resource::Ingress(gateway.clone().into())]).map(Arc::new))
+    };
+    for (is_older, count) in [(false, 501), (true, 1)] {
+        let mut cache = snapshot(resources(0..500));
+        let mut client = Client::new(Role::Proxy, is_older);
+        let hello = Hello { role: WireRole::Ingress.into(), ..hello(is_older, "", &BTreeMap::new()) };
+        client.progress = begin(Role::Proxy, &identity("shop", "edge"), hello);
+        assert_eq!(client.catch_up(cache.snapshot()), count);
+        cache.replace(resources(1..501)).unwrap();
+        let part = client.progress.next_part(cache.snapshot()).unwrap();
+        let [sent] = &part.upserts[..] else { panic!("{} resources", part.upserts.len()) };
+        let json = String::from_utf8_lossy(&sent.json);
+        assert!(json.contains("site-500.test") && !json.contains("site-0.test"));
+        assert_eq!(json.contains("site-1.test"), is_older);
+        assert_eq!(part.removals, Vec::from_iter((!is_older).then(|| site(0).key())));
     }
 }

@@ -43,6 +43,11 @@ impl Snapshot {
         }
     }
 
+    /// Returns the resources outside the buckets.
+    pub(crate) fn unbucketed(&self) -> &PersistentMap<Arc<str>, Arc<VersionedResource>> {
+        &self.unbucketed
+    }
+
     /// Returns the resources outside the buckets whose keys begin with `prefix`.
     pub fn unbucketed_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<VersionedResource>> {
         self.unbucketed.with_prefix(prefix).map(|(_, resource)| resource)

@@ -1,18 +1,15 @@
 //! Finds destinations of an ingress that need a port and name none. Their requests would go to the port of the Gateway.
 
 use isthmus_core::{
-    model::{Resource, WeightedDestination, ingress::ServerRoutes},
+    model::{WeightedDestination, ingress::ServerRoutes},
     request::route::destination_port,
 };
 
-use crate::compile::Compiled;
+use crate::compile::{Compiled, whole_gateways};
 
 /// Returns the origin of each such route, and the reason.
-pub(super) fn find(compiled: &Compiled) -> Vec<(&str, String)> {
-    let servers = compiled.resources.values().flat_map(|resource| match &**resource {
-        Resource::Ingress(gateway) => gateway.servers.as_slice(),
-        _ => &[],
-    });
+pub(super) fn find(compiled: &Compiled) -> Vec<(String, String)> {
+    let servers = whole_gateways(&compiled.resources).into_iter().flat_map(|gateway| gateway.servers);
     let mut found = vec![];
     for server in servers.filter(|server| !server.https_redirect) {
         let ServerRoutes::Http(hosts) = &server.routes else { continue };
@@ -23,8 +20,7 @@ pub(super) fn find(compiled: &Compiled) -> Vec<(&str, String)> {
         for route in hosts.iter().flat_map(|host| &host.routes) {
             if route.matches.is_empty() || route.matches.iter().any(|one| one.port.is_none_or(|own| own == server.port))
             {
-                found
-                    .extend(route.destinations.iter().filter_map(reason).map(|reason| (route.origin.as_str(), reason)));
+                found.extend(route.destinations.iter().filter_map(reason).map(|reason| (route.origin.clone(), reason)));
             }
         }
     }

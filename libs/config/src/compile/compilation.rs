@@ -40,7 +40,7 @@ use super::{
     service_index::ServiceIndex,
     shared,
     shared_objects::SharedObjects,
-    shared_sources::Outdated,
+    shared_sources::{Outdated, SharedSources},
     splits::Splitter,
     telemetry,
     waypoints::Waypoints,
@@ -54,6 +54,8 @@ pub struct Compilation {
     pub compiled: Compiled,
     /// How many services this compilation had to compile. The others are those of the previous compilation.
     pub compiled_services: usize,
+    /// The same for Gateways, routes and the other compilers of what belongs to no service.
+    pub compiled_objects: usize,
     limits: NamespaceLimits,
     defaulted: DefaultedFiles,
     objects: LocalObjects,
@@ -108,7 +110,7 @@ impl Compilation {
         let (shared_version, delegates) = (self.objects.shared_version(), Arc::clone(self.objects.delegates()));
         let oversized_delegations = Arc::clone(self.objects.oversized_delegations());
         let files = self.defaulted.update(&self.limits.admit(inputs.files), &inputs.local_cluster.mesh_config);
-        let Changes { changed: mut outdated, mut moved } = self.objects.update(&files);
+        let Changes { changed: mut outdated, mut moved, named, selectors } = self.objects.update(&files);
         let have_objects_changed = !outdated.is_empty() || !moved.is_empty();
         let Self { objects, services, .. } = &mut self;
         let mut follows =
@@ -119,7 +121,7 @@ impl Compilation {
         {
             outdated.extend(self.index.delegating.iter().cloned());
         }
-        if shared_version != self.objects.shared_version() {
+        if shared_version != self.objects.shared_version() || named.changed.keys().any(|id| id.kind == "Secret") {
             outdated.extend(backend_tls::services_with_tls(&self.objects));
         }
         outdated.extend(self.update_remotes(inputs, is_idle));
@@ -150,7 +152,17 @@ impl Compilation {
         outdated.append(&mut moved.into_iter().collect());
         let shared = shared_version != self.objects.shared_version();
         let objects = shared || have_objects_changed;
-        self.compile_shared_objects(inputs, &Outdated { shared, objects, workloads: &workloads, services: &outdated });
+        self.compile_shared_objects(
+            inputs,
+            &Outdated {
+                shared,
+                objects,
+                named: &named,
+                selectors: &selectors,
+                workloads: &workloads,
+                services: &outdated,
+            },
+        );
         let (telemetry, telemetry_findings) =
             telemetry::compile(inputs, &self.objects, &self.workloads, &workloads, &mut self.telemetry_overlaps);
         self.compile_istio(inputs.local_cluster, &changes);
@@ -204,14 +216,12 @@ impl Compilation {
     }
 
     fn compile_shared_objects(&mut self, inputs: &Inputs<'_>, outdated: &Outdated<'_>) {
-        let (resources, removed) =
-            self.shared_objects.update(inputs, &self.objects, &self.workloads, &self.services, outdated);
+        let sources = SharedSources::new(inputs, &self.objects, &self.workloads, &self.services);
+        self.compiled_objects = self.shared_objects.update(&sources, outdated, &mut self.compiled.resources);
         let statuses = std::mem::replace(&mut self.compiled.gateway_statuses, self.shared_objects.gateway_statuses());
         // A policy for a Gateway finds the Gateway's proxies in its status.
         let has_new_gateways = !is_same(&statuses, &self.compiled.gateway_statuses);
         let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
-        removed.iter().for_each(|key| self.remove_resource(key));
-        resources.into_iter().for_each(|resource| self.put_resource(resource));
         let Self { objects, workloads, waypoints, services, compiled, .. } = self;
         let config = mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
         let lookup = security::Lookup { objects, workloads, waypoints, services, gateways: &compiled.gateway_statuses };

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use isthmus_core::{
-    model::{ALL_CALLERS, Resource, Service, caller_routing_key},
+    model::{
+        ALL_CALLERS, Resource, Service, caller_routing_key,
+        ingress::{Ingress, IngressRoutes},
+    },
     name::ServiceName,
     persistent_map::PersistentMap,
     statement::Content,
@@ -57,6 +60,18 @@ impl Compiled {
             _ => service,
         })
     }
+}
+
+/// Returns the Gateways among some resources, each with all its routes.
+pub(crate) fn whole_gateways(resources: &Resources) -> Vec<Ingress> {
+    let mut gateways = vec![];
+    for (key, resource) in resources.with_prefix("ingress/") {
+        let Resource::Ingress(gateway) = &**resource else { continue };
+        let prefix = IngressRoutes::key_prefix(key);
+        let routes = resources.with_prefix(&prefix).filter_map(|(_, resource)| IngressRoutes::of(resource)).collect();
+        gateways.push(Ingress::clone(gateway).with_routes(routes));
+    }
+    gateways
 }
 
 /// Sets a resource, unless it is there already.

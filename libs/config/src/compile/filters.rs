@@ -34,7 +34,6 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     envoy_filter::switches::check_names(&objects, &mut output.findings);
     let mut namespaces = BTreeMap::<Option<&str>, (Vec<_>, usize)>::new();
     let called_clusters = scripts::quoted_texts(objects.iter().copied());
-    let with_gateways = script_coverage::namespaces_with_gateways(sources);
     let mut with_scripts = vec![];
     for located in objects {
         let own = located.namespace();
@@ -71,7 +70,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
                 if new.iter().any(|filter| filter.action.is_of_scripts()) {
                     let ambient = namespace.and_then(|_| script_coverage::report_ambient_pods(located, &new, sources));
                     output.findings.extend(ambient);
-                    let unused = script_coverage::report_selector(located, namespace, &new, &with_gateways, sources);
+                    let unused = script_coverage::report_selector(located, namespace, &new, sources);
                     output.findings.extend(unused);
                     output.script_references.extend(scripts::references(located, &new));
                     with_scripts.push((located, namespace, new.clone()));

@@ -1,4 +1,4 @@
-//! Compiles Istio's Gateways, each with the VirtualServices that are bound to it and the Secrets that it names.
+//! Compiles one Gateway with the Secrets that it names, or one object with routes for Gateways.
 
 mod binding;
 mod conflicts;
@@ -8,58 +8,70 @@ pub(super) mod kubernetes_ingress;
 mod proxies;
 pub(super) mod server_tls;
 
-use std::collections::BTreeMap;
-
 use isthmus_core::model::{
     Resource,
-    ingress::{Ingress, Server, ServerTls, Settings},
+    ingress::{Ingress, Server, ServerRoutes, ServerTls, Settings},
     is_default,
 };
 
-pub(super) use self::proxies::ServicesByNamespace;
-use self::{binding::Binding, credentials::Secrets, server_tls::TlsCompiler};
+pub(super) use self::conflicts::Conflicts;
+use self::{credentials::Secrets, server_tls::TlsCompiler};
 use super::{
+    attachments::Attachments,
     finding::Kind,
-    inputs::located::Located,
+    inputs::{dependencies::Dependency, hosts::is_read_by_name, located::Located, named::ObjectId},
     shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::{Body, istio::gateway::GatewaySpec};
 
-pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
+pub(super) fn compile_settings(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     output.resources.extend(settings(sources).map(Resource::IngressSettings));
-    let gateways = sources.objects.shared().filter_map(|located| match &located.object.body {
-        Body::Gateway(spec) => Some((name_of(located), (located, &**spec))),
-        _ => None,
-    });
-    let gateways: BTreeMap<_, _> = gateways.collect();
-    let mut bound = binding::by_gateway(sources.objects, |name| gateways.contains_key(name), &mut output.findings);
-    conflicts::report(gateways.values().copied().collect(), sources.own_gateways(), &mut output.findings);
-    let secrets = Secrets::new(sources);
-    let mut services = ServicesByNamespace::default();
-    for (name, (located, spec)) in gateways {
-        let metadata = &located.object.metadata;
-        let caller = proxies::namespace(spec, located.namespace(), sources.own_gateways());
-        let bound = bound.remove(&name).unwrap_or_default();
-        let mut binding = Binding::new(sources, (&name, located.namespace()), caller, bound, &mut output.findings);
-        let ports: Vec<_> = spec.servers.iter().map(|server| server.port.number).collect();
-        let ingress = Ingress {
-            namespace: metadata.namespace.clone(),
-            name: metadata.name.clone(),
-            created_ms: metadata.created_ms.unwrap_or_default(),
-            selector: spec.selector.clone(),
-            servers: servers(located, spec, &secrets, &mut binding, output),
-            services: services.target_ports(sources, (located.namespace(), &spec.selector), &ports, |kind, reason| {
-                output.findings.push(located.finding(kind, "spec.selector", reason));
-            }),
-            ..Ingress::default()
-        };
-        output.findings.extend(binding.findings(&name));
-        output.resources.push(Resource::Ingress(Box::new(ingress)));
+}
+
+/// Attaches a VirtualService or a route of the Gateway API to its Gateways.
+pub(super) fn compile_route(sources: &SharedSources<'_>, located: &Located, output: &mut SharedOutput) {
+    // Delegates and ServiceEntries are not looked up through the reader.
+    if !is_read_by_name(&located.object) {
+        sources.reader.note(Dependency::Shared);
+    }
+    match &located.object.body {
+        Body::VirtualService(spec) => binding::compile(sources, located, spec, output),
+        _ => gateway_api::compile_route(sources, located, output),
     }
 }
 
-fn name_of(gateway: &Located) -> String {
-    format!("{}/{}", gateway.namespace(), gateway.object.metadata.name)
+/// Compiles a Gateway, or another object of the Gateway API that is no route.
+pub(super) fn compile_gateway(
+    sources: &SharedSources<'_>,
+    located: &Located,
+    attachments: &Attachments,
+    output: &mut SharedOutput,
+) {
+    let Body::Gateway(spec) = &located.object.body else {
+        return gateway_api::compile(sources, located, attachments, output);
+    };
+    let metadata = &located.object.metadata;
+    let ports: Vec<_> = spec.servers.iter().map(|server| server.port.number).collect();
+    let ingress = Ingress {
+        namespace: metadata.namespace.clone(),
+        name: metadata.name.clone(),
+        created_ms: metadata.created_ms.unwrap_or_default(),
+        selector: spec.selector.clone(),
+        servers: servers(located, spec, &Secrets::new(sources), output),
+        services: proxies::target_ports(sources, located.namespace(), &spec.selector, &ports, |kind, reason| {
+            output.findings.push(located.finding(kind, "spec.selector", reason));
+        }),
+        ..Ingress::default()
+    };
+    let mut ingress =
+        attachments.complete(&ObjectId::of(located), ingress, sources.objects.named(), &mut output.findings);
+    for server in &mut ingress.servers {
+        if let (ServerTls::Passthrough, ServerRoutes::Stream(routes)) = (&server.tls, &server.routes) {
+            // It takes only the names that it has routes for, and leaves the others to further servers of the port.
+            server.hosts = routes.iter().flat_map(|route| &route.matches).flat_map(|it| it.sni_hosts.clone()).collect();
+        }
+    }
+    output.resources.push(Resource::Ingress(Box::new(ingress)));
 }
 
 fn has_wildcard_within_word(host: &str) -> bool {
@@ -79,13 +91,7 @@ fn settings(sources: &SharedSources<'_>) -> Option<Settings> {
     Some(settings).filter(|settings| !is_default(settings))
 }
 
-fn servers(
-    located: &Located,
-    spec: &GatewaySpec,
-    secrets: &Secrets<'_>,
-    binding: &mut Binding<'_>,
-    output: &mut SharedOutput,
-) -> Vec<Server> {
+fn servers(located: &Located, spec: &GatewaySpec, secrets: &Secrets<'_>, output: &mut SharedOutput) -> Vec<Server> {
     let namespace = located.namespace();
     let accounts = &proxies::own_accounts(spec, &secrets.own_gateways);
     let mut compiler = TlsCompiler { secrets, namespace, accounts, credentials: vec![], problems: vec![] };
@@ -113,7 +119,7 @@ fn servers(
             let reason = "it has no effect, as in Istio; a VirtualService has the destinations";
             report(Kind::Unsupported, "defaultEndpoint", reason.into());
         }
-        servers.extend(tls.map(|tls| binding.server(server, tls)));
+        servers.extend(tls.map(|tls| binding::server(index, server, tls)));
     }
     output.resources.extend(compiler.credentials.into_iter().map(|credential| Resource::Credential(credential.into())));
     servers

@@ -1,27 +1,32 @@
-//! Runs the compilers of objects that are not for one service, such as Gateways. A compiler runs again when such an object
-//! changes, or a service or the workloads that it has read.
+//! Runs the compilers of objects that are not for one service. Each Gateway and each route is compiled by itself, and the
+//! other kinds have one compiler for all their objects. Such a unit runs again when something changes that it has read.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use isthmus_core::model::Resource;
+use isthmus_core::{model::Resource, telemetry::MeshConfig};
 
 use super::{
-    Finding, Inputs, LocalCluster, ambient_namespaces, client_secrets, filters,
+    Finding, LocalCluster, ambient_namespaces,
+    attachments::{Attachments, count_down},
+    client_secrets,
+    compiled::{self, Resources},
+    filters,
     gateway_api::status::Statuses,
-    ingress::{self, gateway_api, kubernetes_ingress},
-    inputs::{local_objects::LocalObjects, workloads::Workloads},
+    ingress::{self, Conflicts, kubernetes_ingress},
+    inputs::{dependencies::Dependency, named::ObjectId},
     misplaced,
     script_references::Reference,
-    service::compiled_service::Services,
     shared_sources::{Outdated, Read, SharedOutput, SharedSources},
     sidecar, unused_delegates,
 };
 
-const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 10] = [
-    ingress::compile,
+const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 9] = [
+    ingress::compile_settings,
     misplaced::gateway_selectors::report_selectors,
     kubernetes_ingress::compile,
-    gateway_api::compile,
     sidecar::compile,
     client_secrets::compile,
     filters::compile,
@@ -30,65 +35,193 @@ const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 10] = [
     unused_delegates::report_unused,
 ];
 
-/// The last run of a compiler.
+/// What is compiled as a whole. Units run in this order, because a Gateway reads what its routes have attached.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Unit {
+    /// The compiler at this position of [`COMPILERS`].
+    Compiler(usize),
+    Route(ObjectId),
+    /// A Gateway, a GatewayClass or a BackendTLSPolicy.
+    Gateway(ObjectId),
+}
+
+impl Unit {
+    fn of(id: &ObjectId) -> Option<Self> {
+        if id.kind == "VirtualService" || id.kind.ends_with("Route") {
+            return Some(Self::Route(id.clone()));
+        }
+        (id.kind.starts_with("Gateway") || id.kind == "BackendTLSPolicy").then(|| Self::Gateway(id.clone()))
+    }
+}
+
+/// What the last run of a unit has read and produced.
 #[derive(Clone, Debug, Default)]
 struct Run {
     read: Read,
-    keys: BTreeSet<String>,
-    /// Without its resources.
-    output: SharedOutput,
+    resource_keys: Vec<String>,
+    status_keys: Vec<String>,
+    gateways: Vec<ObjectId>,
+    script_references: Vec<Reference>,
 }
 
-/// The last runs of all compilers.
+/// The last runs of all units.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SharedObjects {
     local_cluster: Option<LocalCluster>,
-    runs: [Run; COMPILERS.len()],
+    mesh_config: Option<MeshConfig>,
+    runs: BTreeMap<Unit, Run>,
+    readers: BTreeSet<(Dependency, Unit)>,
+    /// How often each resource is produced. Several units may need the same certificate.
+    producers: BTreeMap<String, usize>,
+    /// Only units with findings are in it.
+    findings: BTreeMap<Unit, Vec<Finding>>,
+    statuses: Statuses,
+    attachments: Attachments,
+    conflicts: Conflicts,
 }
 
 impl SharedObjects {
-    /// Returns the resources of the compilers that had to run, and the keys of those that they no longer produce.
+    /// Brings the resources of the outdated units up to date. Returns the number of these units.
     pub(super) fn update(
         &mut self,
-        inputs: &Inputs<'_>,
-        objects: &LocalObjects,
-        workloads: &Workloads,
-        services: &Services,
+        sources: &SharedSources<'_>,
         outdated: &Outdated<'_>,
-    ) -> (Vec<Resource>, Vec<String>) {
-        let local_cluster = inputs.local_cluster;
-        let has_new_settings = self.local_cluster.as_ref() != Some(local_cluster);
-        if has_new_settings {
-            self.local_cluster = Some(local_cluster.clone());
+        resources: &mut Resources,
+    ) -> usize {
+        let has_new_config = self.mesh_config.as_ref() != Some(sources.mesh_config());
+        self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
+        let mut due = self.outdated_units(outdated);
+        if self.local_cluster.as_ref() != Some(sources.local_cluster) {
+            self.local_cluster = Some(sources.local_cluster.clone());
+            due.extend((0..COMPILERS.len()).map(Unit::Compiler));
         }
-        let mut resources = vec![];
-        let mut removed = vec![];
-        for (run, compile) in self.runs.iter_mut().zip(COMPILERS) {
-            if !has_new_settings && !run.read.is_outdated(outdated) {
-                continue;
+        if has_new_config {
+            self.mesh_config = Some(sources.mesh_config().clone());
+            due.extend(self.runs.keys().cloned());
+        }
+        let mut count = 0;
+        while let Some(unit) = due.pop_first() {
+            let output = self.compile(&unit, sources);
+            self.record(unit, output, sources.take_read(), resources);
+            due.extend(std::mem::take(&mut self.attachments.outdated_gateways).into_iter().map(Unit::Gateway));
+            for service in std::mem::take(&mut self.attachments.outdated_services) {
+                due.extend(self.readers_of(Dependency::Callers(service)).cloned());
             }
-            let sources = SharedSources::new(inputs, objects, workloads, services);
-            let mut output = SharedOutput::default();
-            compile(&sources, &mut output);
-            let keys = output.resources.iter().map(Resource::key).collect();
-            removed.extend(run.keys.difference(&keys).cloned());
-            resources.extend(std::mem::take(&mut output.resources));
-            *run = Run { read: sources.into_read(), keys, output };
+            count += 1;
         }
-        // Two compilers may produce the same resource, such as a certificate.
-        removed.retain(|key| self.runs.iter().all(|run| !run.keys.contains(key)));
-        (resources, removed)
+        count
+    }
+
+    fn outdated_units(&self, outdated: &Outdated<'_>) -> BTreeSet<Unit> {
+        let mut changed = BTreeSet::from_iter(outdated.shared.then_some(Dependency::Shared));
+        for id in outdated.named.changed.keys() {
+            changed.extend([Dependency::Object(id.clone()), Dependency::Kind(id.kind, Arc::clone(&id.namespace))]);
+        }
+        changed.extend(outdated.selectors.iter().cloned().map(Dependency::Selectors));
+        for name in outdated.services {
+            changed.extend([Dependency::Service(name.clone()), Dependency::Services(name.namespace().into())]);
+        }
+        let mut due: BTreeSet<_> = changed.into_iter().flat_map(|one| self.readers_of(one)).cloned().collect();
+        due.extend(outdated.named.changed.keys().filter_map(Unit::of));
+        let has_read = |unit: &&Unit| self.runs.get(*unit).is_some_and(|run| run.read.has_read_any(outdated.workloads));
+        for namespace in outdated.workloads.0.keys() {
+            due.extend(self.readers_of(Dependency::Workloads(namespace.as_str().into())).filter(has_read).cloned());
+        }
+        // Only findings have the positions of objects.
+        if outdated.named.has_moves {
+            due.extend(self.findings.keys().cloned());
+        }
+        due
+    }
+
+    fn readers_of(&self, dependency: Dependency) -> impl Iterator<Item = &Unit> {
+        let from = self.readers.range((dependency.clone(), Unit::Compiler(0))..);
+        from.take_while(move |(read, _)| *read == dependency).map(|(_, unit)| unit)
+    }
+
+    /// Returns `None` if the object of the unit is gone.
+    fn compile(&self, unit: &Unit, sources: &SharedSources<'_>) -> Option<SharedOutput> {
+        let mut output = SharedOutput::default();
+        let named = sources.objects.named();
+        match unit {
+            Unit::Compiler(position) => {
+                let compile = COMPILERS.get(*position).copied()?;
+                sources.reader.note(Dependency::Shared);
+                compile(sources, &mut output);
+            }
+            Unit::Route(id) => ingress::compile_route(sources, named.get(id)?, &mut output),
+            Unit::Gateway(id) => ingress::compile_gateway(sources, named.get(id)?, &self.attachments, &mut output),
+        }
+        Some(output)
+    }
+
+    /// Replaces what the previous run of a unit has produced.
+    fn record(&mut self, unit: Unit, output: Option<SharedOutput>, read: Read, resources: &mut Resources) {
+        let exists = output.is_some();
+        let output = output.unwrap_or_default();
+        let old = self.runs.remove(&unit).unwrap_or_default();
+        let new = Run {
+            read,
+            resource_keys: output.resources.iter().map(Resource::key).collect(),
+            status_keys: output.statuses.iter().map(|(key, _)| key.clone()).collect(),
+            gateways: output.attachments.iter().map(|attachment| attachment.gateway.clone()).collect(),
+            script_references: output.script_references,
+        };
+        if old.read.dependencies != new.read.dependencies {
+            for dependency in old.read.dependencies {
+                self.readers.remove(&(dependency, unit.clone()));
+            }
+            self.readers.extend(new.read.dependencies.iter().map(|dependency| (dependency.clone(), unit.clone())));
+        }
+        self.replace_resources(old.resource_keys, output.resources, resources);
+        for key in old.status_keys.iter().filter(|key| !new.status_keys.contains(key)) {
+            self.statuses.remove(key);
+        }
+        for (key, status) in output.statuses {
+            if self.statuses.get(&key) != Some(&status) {
+                self.statuses.insert(key, status);
+            }
+        }
+        if let Unit::Route(id) = &unit {
+            let kept: BTreeSet<_> = new.gateways.iter().collect();
+            for gateway in old.gateways.iter().filter(|gateway| !kept.contains(gateway)) {
+                self.attachments.set(gateway, id, None, resources);
+            }
+            for (gateway, attachment) in new.gateways.iter().zip(output.attachments) {
+                self.attachments.set(gateway, id, Some(attachment), resources);
+            }
+        }
+        self.findings.remove(&unit);
+        if !output.findings.is_empty() {
+            self.findings.insert(unit.clone(), output.findings);
+        }
+        if exists {
+            self.runs.insert(unit, new);
+        }
+    }
+
+    fn replace_resources(&mut self, old_keys: Vec<String>, new: Vec<Resource>, resources: &mut Resources) {
+        for resource in new {
+            *self.producers.entry(resource.key()).or_default() += 1;
+            compiled::put(resources, resource);
+        }
+        for key in old_keys {
+            count_down(&mut self.producers, key.clone());
+            if !self.producers.contains_key(&key) {
+                resources.remove(key.as_str());
+            }
+        }
     }
 
     pub(super) fn gateway_statuses(&self) -> Arc<Statuses> {
-        self.runs.iter().find_map(|run| run.output.gateway_statuses.clone()).unwrap_or_default()
+        Arc::new(self.statuses.clone())
     }
 
     pub(super) fn script_references(&self) -> Vec<&Reference> {
-        self.runs.iter().flat_map(|run| &run.output.script_references).collect()
+        self.runs.range(..Unit::Compiler(COMPILERS.len())).flat_map(|(_, run)| &run.script_references).collect()
     }
 
     pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {
-        self.runs.iter().flat_map(|run| &run.output.findings)
+        self.findings.values().flatten().chain(self.conflicts.findings())
     }
 }

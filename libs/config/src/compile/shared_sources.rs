@@ -3,7 +3,6 @@
 use std::{
     cell::{OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
 };
 
 use isthmus_core::{
@@ -14,12 +13,16 @@ use isthmus_core::{
 
 use super::{
     Finding, Inputs, LocalCluster, Workload,
+    attachments::Attachment,
     finding::Kind,
-    gateway_api::status::Statuses,
+    gateway_api::status::Status,
     inputs::{
+        dependencies::{Dependency, Reader},
         local_objects::LocalObjects,
         located::Located,
         mesh_config::mesh_config,
+        named::NamedChanges,
+        service_selectors::SelectedLabel,
         visibility::Visibility,
         workload_changes::WorkloadChanges,
         workloads::{Workloads, is_contested, selects},
@@ -38,6 +41,8 @@ type Labels = BTreeMap<String, String>;
 pub(super) struct SharedSources<'a> {
     pub(super) local_cluster: &'a LocalCluster,
     pub(super) objects: &'a LocalObjects,
+    pub(super) reader: Reader<'a>,
+    mesh_config: &'a MeshConfig,
     workloads: &'a Workloads,
     services: &'a Services,
     shadow_suffix: ShadowSuffix,
@@ -51,14 +56,18 @@ pub(super) struct SharedOutput {
     pub(super) resources: Vec<Resource>,
     pub(super) findings: Vec<Finding>,
     pub(super) script_references: Vec<Reference>,
-    pub(super) gateway_statuses: Option<Arc<Statuses>>,
+    /// The statuses for the Gateway API, each with its key.
+    pub(super) statuses: Vec<(String, Status)>,
+    pub(super) attachments: Vec<Attachment>,
 }
 
 /// What has changed since the last compilation.
 pub(super) struct Outdated<'a> {
     pub(super) shared: bool,
-    /// True if any object changed, shared or not.
+    /// True if a shared object or an object of a service changed.
     pub(super) objects: bool,
+    pub(super) named: &'a NamedChanges,
+    pub(super) selectors: &'a BTreeSet<SelectedLabel>,
     /// The workloads that came or went, or that changed in a way that concerns selectors.
     pub(super) workloads: &'a WorkloadChanges,
     pub(super) services: &'a BTreeSet<ServiceName>,
@@ -70,8 +79,7 @@ pub(super) struct Read {
     selected: BTreeMap<String, BTreeSet<Labels>>,
     /// The selectors of which only the common workloads were read, by namespace.
     contested: BTreeMap<String, Vec<Labels>>,
-    services: BTreeSet<ServiceName>,
-    namespaces: BTreeSet<String>,
+    pub(super) dependencies: Box<[Dependency]>,
 }
 
 impl<'a> SharedSources<'a> {
@@ -86,6 +94,8 @@ impl<'a> SharedSources<'a> {
         Self {
             local_cluster,
             objects,
+            reader: Reader::new(objects.named()),
+            mesh_config: mesh_config(objects, &mut vec![]).unwrap_or(&local_cluster.mesh_config),
             workloads,
             services,
             shadow_suffix,
@@ -94,13 +104,21 @@ impl<'a> SharedSources<'a> {
         }
     }
 
-    /// Returns what the compiler has read.
-    pub(super) fn into_read(self) -> Read {
-        self.read.into_inner()
+    /// Returns what was read since the last call.
+    pub(super) fn take_read(&self) -> Read {
+        let read = self.read.take();
+        for namespace in read.selected.keys().chain(read.contested.keys()) {
+            self.reader.note(Dependency::Workloads(namespace.as_str().into()));
+        }
+        Read { dependencies: self.reader.take(), ..read }
+    }
+
+    fn note_service(&self, name: &ServiceName) {
+        self.reader.note(Dependency::Service(name.clone()));
     }
 
     pub(super) fn mesh_config(&self) -> &'a MeshConfig {
-        mesh_config(self.objects, &mut vec![]).unwrap_or(&self.local_cluster.mesh_config)
+        self.mesh_config
     }
 
     pub(super) fn own_gateways(&self) -> &OwnGateways {
@@ -126,28 +144,44 @@ impl<'a> SharedSources<'a> {
     }
 
     pub(super) fn service(&self, name: &ServiceName) -> Option<&'a CompiledService> {
-        self.read.borrow_mut().services.insert(name.clone());
+        self.note_service(name);
         self.services.get(name).map(AsRef::as_ref)
     }
 
     pub(super) fn objects_of(&self, name: &ServiceName) -> &'a [Located] {
-        self.read.borrow_mut().services.insert(name.clone());
+        self.note_service(name);
         self.objects.of_service(name)
     }
 
     pub(super) fn services_in(&self, namespace: &str) -> impl Iterator<Item = &'a CompiledService> {
-        self.read.borrow_mut().namespaces.insert(namespace.to_owned());
-        self.services.iter().filter(move |(name, _)| name.namespace() == namespace).map(|(_, service)| &**service)
+        self.reader.note(Dependency::Services(namespace.into()));
+        self.services
+            .range(ServiceName::lower_bound(namespace)..)
+            .take_while(move |(name, _)| name.namespace() == namespace)
+            .map(|(_, service)| &**service)
+    }
+
+    /// Returns the Services of a namespace whose selector has any of these labels, in the order of their names.
+    pub(super) fn services_selecting(&self, namespace: &str, labels: &Labels) -> Vec<&'a Located> {
+        let mut by_name = BTreeMap::new();
+        for (label, value) in labels {
+            let label = SelectedLabel::new(namespace, label, value);
+            self.reader.note(Dependency::Selectors(label.clone()));
+            for located in self.objects.selectors().with_label(label) {
+                by_name.insert(&located.object.metadata.name, located);
+            }
+        }
+        by_name.into_values().collect()
     }
 
     pub(super) fn check_destination(&self, to: &WeightedDestination) -> Result<(), (Kind, String)> {
-        self.read.borrow_mut().services.insert(to.service.clone());
+        self.note_service(&to.service);
         destinations::check_destination(to, self.services, None)
     }
 
     /// Adapts the destinations of a gateway's route if a rollout manages them, as [`managed::adapt`] does.
     pub(super) fn adapt_managed(&self, destinations: &mut [WeightedDestination]) {
-        self.read.borrow_mut().services.extend(destinations.iter().map(|to| to.service.clone()));
+        destinations.iter().for_each(|to| self.note_service(&to.service));
         managed::adapt(destinations, self.services, None, None);
     }
 
@@ -163,7 +197,7 @@ impl<'a> SharedSources<'a> {
         caller: Option<&str>,
         findings: &mut Vec<Finding>,
     ) -> (Vec<HttpRoute>, Vec<StreamRoute>) {
-        self.read.borrow_mut().services.extend(routes.services().cloned());
+        routes.services().for_each(|name| self.note_service(name));
         if let Some(namespace) = caller {
             routes.report_hidden(self.services, &Visibility::only(namespace), findings);
         }
@@ -174,12 +208,7 @@ impl<'a> SharedSources<'a> {
 }
 
 impl Read {
-    pub(super) fn is_outdated(&self, outdated: &Outdated<'_>) -> bool {
-        let was_read = |name: &ServiceName| self.services.contains(name) || self.namespaces.contains(name.namespace());
-        outdated.shared || self.has_read_any(outdated.workloads) || outdated.services.iter().any(was_read)
-    }
-
-    fn has_read_any(&self, changes: &WorkloadChanges) -> bool {
+    pub(super) fn has_read_any(&self, changes: &WorkloadChanges) -> bool {
         changes.0.keys().any(|namespace| {
             let selected = self.selected.get(namespace).is_some_and(|selectors| {
                 changes.any(Some(namespace), |one| selectors.iter().any(|selector| selects(selector, &one.labels)))

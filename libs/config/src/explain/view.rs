@@ -20,6 +20,8 @@ use isthmus_core::{
     },
 };
 
+use crate::compile::{Resources, whole_gateways};
+
 /// The most ExternalName Services that a proxy follows from one to the next.
 const MAX_ALIASES: usize = 4;
 
@@ -89,19 +91,22 @@ impl KnownService {
 pub struct ProxyView {
     pub(super) proxy: Proxy,
     pub(super) scope: SidecarScope,
-    resources: BTreeMap<String, Arc<Resource>>,
+    resources: Resources,
+    gateways: Vec<Ingress>,
 }
 
 impl ProxyView {
     /// Takes the resources of a proxy, or those of its whole cluster.
     #[must_use]
     pub fn new(proxy: Proxy, resources: impl Iterator<Item = Arc<Resource>>) -> Self {
-        let resources: BTreeMap<String, _> = resources.map(|resource| (resource.key(), resource)).collect();
+        let resources: Resources = resources.map(|resource| (Arc::from(resource.key()), resource)).collect();
         let scope = Sidecars::scope_of(&proxy.namespace, &proxy.labels, |key| match &**resources.get(key)? {
             Resource::Sidecars(sidecars) if proxy.ingress_ports.is_none() => Some(sidecars.clone()),
             _ => None,
         });
-        Self { proxy, scope, resources }
+        let mut gateways = if proxy.ingress_ports.is_some() { whole_gateways(&resources) } else { vec![] };
+        gateways.retain(|gateway| gateway.selects(&proxy.namespace, &proxy.labels));
+        Self { proxy, scope, resources, gateways }
     }
 
     pub(super) fn resource(&self, key: &str) -> Option<&Resource> {
@@ -162,13 +167,7 @@ impl ProxyView {
 
     /// Returns the Gateways that it serves.
     pub(super) fn gateways(&self) -> impl Iterator<Item = &Ingress> {
-        let Proxy { namespace, labels, ingress_ports, .. } = &self.proxy;
-        self.resources.values().filter_map(|resource| match &**resource {
-            Resource::Ingress(gateway) if ingress_ports.is_some() && gateway.selects(namespace, labels) => {
-                Some(&**gateway)
-            }
-            _ => None,
-        })
+        self.gateways.iter()
     }
 
     /// Returns the port on which it serves a port of a Gateway.

@@ -19,6 +19,7 @@ mod incremental;
 mod ingress;
 mod istio;
 mod kubernetes_ingress;
+mod large_ingress;
 mod limits;
 mod locality;
 mod metadata_keys;

@@ -5,6 +5,7 @@
 
 mod names;
 mod own_gateways;
+mod routes;
 mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr};
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     names::{GatewayNames, ISTIO_NAMES_VALUE, OWN_GATEWAYS},
     own_gateways::{INGRESS_NAMES_VALUE, OwnGateway, OwnGateways, is_own_ingress},
+    routes::{AttachedHost, IngressRoutes, MAX_ROUTE_BYTES, Rank},
     tls::{CIPHER_SUITES, CURVES, ClientValidation, CredentialSource, ServerTls, Termination, TlsVersion},
 };
 use super::{HttpRoute, StreamRoute, is_default};
@@ -38,7 +40,7 @@ pub fn own_labels(account: &str) -> BTreeMap<String, String> {
     [("istio".into(), account.into()), ("app".into(), format!("istio-{account}"))].into()
 }
 
-/// A Gateway with its routes.
+/// A Gateway with its routes. If it has many HTTP routes, these are in [`IngressRoutes`] instead.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ingress {
@@ -76,8 +78,14 @@ impl Ingress {
     /// Returns its key in the feed.
     #[must_use]
     pub fn key(&self) -> String {
-        let api = if self.api == Api::Istio { "istio" } else { "gateway-api" };
-        format!("ingress/{}/{api}/{}", self.namespace, self.name)
+        Self::key_of(self.api, &self.namespace, &self.name)
+    }
+
+    /// Returns the key of a Gateway in the feed.
+    #[must_use]
+    pub fn key_of(api: Api, namespace: &str, name: &str) -> String {
+        let api = if api == Api::Istio { "istio" } else { "gateway-api" };
+        format!("ingress/{namespace}/{api}/{name}")
     }
 
     /// Returns true if a proxy in this namespace and with these labels serves it.
@@ -114,6 +122,9 @@ pub enum Api {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Server {
+    /// The number by which [`IngressRoutes`] refer to it, since wire version 3. It is 0 if it has all its routes itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub id: u64,
     /// The port as the Gateway has it. If it is a port of a Service of the proxy, that listens on the target port.
     pub port: u16,
     /// The address to listen on. `None`: that of the proxy.

@@ -1,9 +1,19 @@
 //! The decisions of an ingress: on which ports it listens, which server takes a connection, and which routes a request.
 //!
 //! Several Gateways may share a port. Where they conflict, the oldest one is served.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `virtual_host` | the routes of one host, merged from several objects |
+//! | `server` | the virtual hosts of one server |
+//! | `port` | keeps the listener of one port up to date |
+//! | `builder` | follows the Gateways and their routes, at the cost of each change |
 
+mod builder;
+mod port;
 pub mod proxy_protocol;
 mod server;
+mod virtual_host;
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +21,7 @@ use std::{
     sync::Arc,
 };
 
-pub use self::server::{MergedServer, VirtualHostRoutes};
+pub use self::{builder::ListenersBuilder, server::MergedServer, virtual_host::VirtualHostRoutes};
 use super::route::HostTable;
 use crate::model::ingress::{Api, Ingress, Server, ServerRoutes, ServerTls};
 
@@ -19,7 +29,7 @@ use crate::model::ingress::{Api, Ingress, Server, ServerRoutes, ServerTls};
 pub type Address = (Option<IpAddr>, u16);
 
 /// What the connections of a port begin with. All its servers must agree on it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
     /// Requests, whose host selects the server.
     Http,
@@ -48,22 +58,22 @@ pub fn listeners(
     target_port: impl Fn(&Ingress, u16) -> u16,
 ) -> BTreeMap<Address, Listener> {
     gateways.sort_by_key(|gateway| (gateway.created_ms, &gateway.namespace, &gateway.name));
-    let mut by_address = BTreeMap::<Address, Vec<(Api, &Server)>>::new();
+    let mut builder = ListenersBuilder::default();
     for gateway in gateways {
-        for server in &gateway.servers {
-            let address = (server.bind, target_port(gateway, server.port));
-            by_address.entry(address).or_default().push((gateway.api, server));
-        }
+        builder.set_gateway(gateway, |port| target_port(gateway, port));
     }
-    by_address.into_iter().filter_map(|(address, servers)| Some((address, Listener::new(&servers)?))).collect()
+    builder.build().into_iter().map(|(address, listener)| (address, Arc::unwrap_or_clone(listener))).collect()
 }
 
 /// The servers of one port.
+#[derive(Clone)]
 pub struct Listener {
     /// What its connections begin with.
     pub protocol: Protocol,
-    /// Its servers.
-    pub servers: Vec<MergedServer>,
+    /// The port as its oldest Gateway has it.
+    pub port: u16,
+    /// Its servers. A server keeps its position, so a removed server leaves an empty one until another takes its place.
+    pub servers: Vec<Arc<MergedServer>>,
     by_host: HostTable<usize>,
 }
 
@@ -72,29 +82,11 @@ pub struct Listener {
 pub struct Misdirected;
 
 impl Listener {
-    fn new(servers: &[(Api, &Server)]) -> Option<Self> {
-        let protocol = Protocol::of(servers.first()?.1);
-        let (mut groups, mut by_host, mut shared) = (Vec::<(Api, Vec<&Server>)>::new(), BTreeMap::new(), None);
-        for &(api, server) in servers.iter().filter(|(_, server)| Protocol::of(server) == protocol) {
-            let is_shared = api == Api::Istio && protocol == Protocol::Http;
-            let index = if is_shared { *shared.get_or_insert(groups.len()) } else { groups.len() };
-            match groups.get_mut(index) {
-                Some((_, group)) => group.push(server),
-                None => groups.push((api, vec![server])),
-            }
-            for host in &server.hosts {
-                by_host.entry(if protocol == Protocol::Tcp { "*".into() } else { host.clone() }).or_insert(index);
-            }
-        }
-        let servers = groups.iter().filter_map(|(api, group)| MergedServer::new(*api, group)).collect();
-        Some(Self { protocol, servers, by_host: by_host.into_iter().collect() })
-    }
-
     /// Returns the server for a host or a server name, with its position. Only `*` takes an empty name.
     #[must_use]
     pub fn server(&self, name: &str) -> Option<(usize, &MergedServer)> {
         let index = *self.by_host.get(name)?;
-        Some((index, self.servers.get(index)?))
+        Some((index, &**self.servers.get(index)?))
     }
 
     /// Returns the routes to try for a request to `host`, which has no port. `handshake` is the position of the server
@@ -104,7 +96,7 @@ impl Listener {
     /// Browsers use one connection for all names of a certificate, which may be those of other servers.
     pub fn routes(&self, handshake: Option<usize>, host: &str) -> Result<Vec<Arc<VirtualHostRoutes>>, Misdirected> {
         let best = self.server(host);
-        let Some((index, server)) = handshake.and_then(|index| Some((index, self.servers.get(index)?))) else {
+        let Some((index, server)) = handshake.and_then(|index| Some((index, &**self.servers.get(index)?))) else {
             return Ok(best.map(|(_, server)| server.routes(host)).unwrap_or_default());
         };
         let routes = server.routes(host);

@@ -8,16 +8,15 @@ use super::scripts::sources_of;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::located::Located,
+        inputs::{located::Located, named::ISTIO_GATEWAY},
         shared_sources::SharedSources,
     },
-    resource::{Body, gateway_api::Spec},
+    resource::Body,
 };
 
-/// Returns the namespaces that have a Gateway. Its pods are no workloads, and may have any labels.
-pub(super) fn namespaces_with_gateways<'a>(sources: &SharedSources<'a>) -> BTreeSet<&'a str> {
-    let is_gateway = |one: &&Located| matches!(one.object.body, Body::Gateway(_) | Body::GatewayApi(Spec::Gateway(_)));
-    sources.objects.shared().filter(is_gateway).map(Located::namespace).collect()
+/// Returns true if a namespace has a Gateway. Its pods are no workloads, and may have any labels.
+fn has_gateway(namespace: &str, sources: &SharedSources<'_>) -> bool {
+    [ISTIO_GATEWAY, "Gateway"].into_iter().any(|kind| sources.reader.of_kind(kind, namespace).next().is_some())
 }
 
 /// Reports an object none of whose scripts any proxy runs. `namespace` is that of its filters, and `None` for all.
@@ -25,7 +24,6 @@ pub(super) fn report_selector(
     located: &Located,
     namespace: Option<&str>,
     filters: &[Filter],
-    with_gateways: &BTreeSet<&str>,
     sources: &SharedSources<'_>,
 ) -> Option<Finding> {
     let (field, for_gateways) = match &located.object.body {
@@ -50,7 +48,7 @@ pub(super) fn report_selector(
     } else {
         let namespace = namespace?;
         let is_only_for_gateways = directions.iter().all(|direction| **direction == Direction::Ingress);
-        let may_select_gateway = is_for_gateways && with_gateways.contains(namespace);
+        let may_select_gateway = is_for_gateways && has_gateway(namespace, sources);
         match (selects_pods(namespace), is_only_for_gateways) {
             (true, true) => "it selects sidecars, and its script is only for gateways; correct the context".into(),
             // Without any workload, the files that are analysed may only lack them.

@@ -1,7 +1,7 @@
 //! BackendTLSPolicies. They are for Gateways: a client in the mesh that calls a TLS port speaks TLS itself. So the service
 //! gets a subset of all its endpoints with the TLS settings, and only the routes of Gateways lead to it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use isthmus_core::{
     model::{ClientTls, ClientTlsMode, Subset, TrafficPolicy},
@@ -13,19 +13,15 @@ use super::{
     problem::Problem,
 };
 use crate::{
-    compile::inputs::{attached::targets, local_objects::LocalObjects, located::Located},
+    compile::inputs::{attached::targets, local_objects::LocalObjects, located::Located, named::ObjectId},
     resource::gateway_api::{
         Spec,
         backend_tls::{PolicySpec, SubjectAltName, Validation},
-        reference::ParentRef,
     },
 };
 
 /// The name of the subset. Those of DestinationRules have no dot.
 const SUBSET: &str = "gateway.backend-tls";
-
-/// The Gateways whose routes lead to each service.
-pub(crate) type Callers = BTreeMap<ServiceName, BTreeSet<ParentRef>>;
 
 type Policy<'a> = (&'a Located, &'a PolicySpec);
 
@@ -78,9 +74,9 @@ pub(crate) fn client_tls((located, spec): Policy<'_>, all: &LocalObjects) -> (Cl
     let Validation { ca_certificate_refs, well_known, hostname, subject_alt_names } = &spec.validation;
     let (mut roots, mut unresolved) = (String::new(), vec![]);
     for (index, to) in ca_certificate_refs.iter().enumerate() {
-        let named =
-            all.shared().filter(|one| one.object.metadata.name == to.name && one.namespace() == located.namespace());
-        let found = named.map(|one| &one.object.body).find(|body| Some(body.kind()) == to.kind.as_deref());
+        let kind = to.kind.as_deref().and_then(catalog::certificate_kind);
+        let found = kind.and_then(|kind| all.named().get(&ObjectId::new(kind, located.namespace(), &to.name)));
+        let found = found.map(|one| &one.object.body);
         match catalog::roots(to, found, "InvalidKind", &format!("spec.validation.caCertificateRefs[{index}]")) {
             Ok(pem) => roots.push_str(&pem),
             Err(problem) => unresolved.push(problem),

@@ -8,15 +8,15 @@ use super::problem::Problem;
 use crate::{
     compile::{
         finding::Kind,
-        inputs::{local_objects::LocalObjects, located::Located},
+        inputs::{dependencies::Reader, located::Located},
     },
     resource::{
         Body, Object,
         config_map::{CLASS_LABEL, ConfigMap},
         gateway_api::{
             GROUP, Spec,
-            gateway::ClassSpec,
-            reference::{GrantSpec, Reference},
+            gateway::{ClassSpec, GatewaySpec},
+            reference::Reference,
         },
         kubernetes::ServicePort,
         secret::check_roots,
@@ -39,66 +39,64 @@ pub(crate) fn precedence(located: &Located) -> (Option<u64>, String) {
     (metadata.created_ms, format!("{}/{}", metadata.namespace, metadata.name))
 }
 
-#[derive(Default)]
+/// Returns a kind if its objects can have certificates.
+pub(super) fn certificate_kind(kind: &str) -> Option<&'static str> {
+    ["Secret", "ConfigMap"].into_iter().find(|known| *known == kind)
+}
+
 pub(crate) struct Catalog<'a> {
-    /// The objects of the API, in the order of precedence.
-    pub(crate) objects: Vec<(&'a Located, &'a Spec)>,
-    pub(crate) classes: BTreeMap<&'a str, &'a ClassSpec>,
-    namespaces: BTreeMap<&'a str, &'a BTreeMap<String, String>>,
-    grants: BTreeMap<&'a str, Vec<&'a GrantSpec>>,
-    /// Secrets and ConfigMaps by kind, namespace and name.
-    certificates: BTreeMap<[&'a str; 3], &'a Body>,
-    /// ConfigMaps with patches for all Gateways of a class, by class, and then by namespace and name.
-    class_defaults: BTreeMap<&'a str, BTreeMap<[&'a str; 2], &'a ConfigMap>>,
+    reader: &'a Reader<'a>,
 }
 
 impl<'a> Catalog<'a> {
-    pub(crate) fn new(all: &'a LocalObjects) -> Self {
-        let mut catalog = Self::default();
-        for located in all.shared() {
-            let (Object { metadata, body, .. }, spec) = (&*located.object, spec_of(&located.object));
-            let (namespace, name) = (located.namespace(), metadata.name.as_str());
-            catalog.objects.extend(spec.map(|spec| (located, spec)));
-            if let (Body::ConfigMap(map), Some(class)) = (body, metadata.labels.get(CLASS_LABEL))
-                && [SYSTEM_NAMESPACE, "istio-system"].contains(&namespace)
-            {
-                catalog.class_defaults.entry(class).or_default().insert([namespace, name], map);
-            }
-            match (body, spec) {
-                (Body::Namespace, _) => _ = catalog.namespaces.insert(name, &metadata.labels),
-                (Body::Secret(_) | Body::ConfigMap(_), _) => {
-                    catalog.certificates.insert([body.kind(), namespace, name], body);
-                }
-                (_, Some(Spec::Class(class))) => _ = catalog.classes.insert(name, class),
-                (_, Some(Spec::Grant(grant))) => catalog.grants.entry(namespace).or_default().push(grant),
-                _ => {}
-            }
-        }
-        catalog.objects.sort_by_cached_key(|(located, _)| precedence(located));
-        catalog
+    pub(crate) fn new(reader: &'a Reader<'a>) -> Self {
+        Self { reader }
+    }
+
+    pub(crate) fn class(&self, name: &str) -> Option<&'a ClassSpec> {
+        let Spec::Class(class) = spec_of(&self.reader.get("GatewayClass", "", name)?.object)? else { return None };
+        Some(class)
+    }
+
+    pub(crate) fn gateway(&self, namespace: &str, name: &str) -> Option<(&'a Located, &'a GatewaySpec)> {
+        let located = self.reader.get("Gateway", namespace, name)?;
+        let Spec::Gateway(spec) = spec_of(&located.object)? else { return None };
+        Some((located, &**spec))
     }
 
     pub(crate) fn namespace_labels(&self, namespace: &str) -> BTreeMap<String, String> {
-        let mut labels = self.namespaces.get(namespace).copied().cloned().unwrap_or_default();
+        let located = self.reader.get("Namespace", "", namespace);
+        let mut labels = located.map(|located| located.object.metadata.labels.clone()).unwrap_or_default();
         labels.insert(NAME_LABEL.into(), namespace.into());
         labels
     }
 
     /// Returns the ConfigMaps for all Gateways of a class, each with `namespace/name`.
-    pub(crate) fn class_defaults(&self, class: &str) -> impl Iterator<Item = (String, &'a ConfigMap)> {
-        self.class_defaults.get(class).into_iter().flatten().map(|(key, map)| (key.join("/"), *map))
+    pub(crate) fn class_defaults(&self, class: &str) -> Vec<(String, &'a ConfigMap)> {
+        let mut defaults: Vec<(String, &'a ConfigMap)> = vec![];
+        for namespace in [SYSTEM_NAMESPACE, "istio-system"] {
+            for located in self.reader.of_kind("ConfigMap", namespace) {
+                if let Body::ConfigMap(map) = &located.object.body
+                    && located.object.metadata.labels.get(CLASS_LABEL).is_some_and(|own| own == class)
+                {
+                    defaults.push((located.qualified_name(), map));
+                }
+            }
+        }
+        defaults
     }
 
     /// Checks that an object may refer to one of `kind`. The answer does not tell whether that one exists.
     pub(crate) fn permit(&self, from: &Located, to: &Reference, kind: &str, field: &str) -> Result<(), Problem> {
         let (own_kind, own) = (from.object.body.kind(), from.namespace());
         let Some(namespace) = to.namespace.as_deref().filter(|namespace| *namespace != own) else { return Ok(()) };
-        let permits = |grant: &&GrantSpec| {
+        let permits = |located: &Located| {
+            let Some(Spec::Grant(grant)) = spec_of(&located.object) else { return false };
             let mut targets = grant.to.iter().filter(|one| one.group == to.group && one.kind == kind);
             grant.from.iter().any(|one| one.group == GROUP && one.kind == own_kind && one.namespace == own)
                 && targets.any(|one| one.name.as_ref().is_none_or(|name| *name == to.name))
         };
-        if self.grants.get(namespace).is_some_and(|grants| grants.iter().any(permits)) {
+        if self.reader.of_kind("ReferenceGrant", namespace).any(permits) {
             return Ok(());
         }
         let message =
@@ -110,8 +108,9 @@ impl<'a> Catalog<'a> {
     pub(crate) fn find(&self, from: &Located, to: &Reference, field: &str) -> Result<Option<&'a Body>, Problem> {
         let kind = to.kind.as_deref().unwrap_or("Secret");
         self.permit(from, to, kind, field)?;
-        let key = [kind, to.namespace.as_deref().unwrap_or(from.namespace()), &to.name];
-        Ok(self.certificates.get(&key).copied().filter(|_| to.group.is_empty()))
+        let namespace = to.namespace.as_deref().unwrap_or(from.namespace());
+        let found = certificate_kind(kind).and_then(|kind| self.reader.get(kind, namespace, &to.name));
+        Ok(found.map(|located| &located.object.body).filter(|_| to.group.is_empty()))
     }
 
     /// Returns a certificate with its key.

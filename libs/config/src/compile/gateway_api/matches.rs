@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{HttpMatch, Pattern, StringMatch};
+use isthmus_core::model::{HttpMatch, Pattern, StringMatch, ingress};
 
 use crate::resource::gateway_api::route::{GrpcMethod, Match, MatchType, Method, PathMatch, PathMatchType, ValueMatch};
 
@@ -22,6 +22,19 @@ enum PathRank {
     Prefix(usize),
     Exact,
     Grpc { service: usize, method: usize },
+}
+
+impl Rank {
+    /// Returns numbers that sort as the rank does, for the proxies.
+    pub(crate) fn numbers(self) -> ingress::Rank {
+        let [kind, first, second] = match self.path {
+            PathRank::Expression(length) => [0, length, 0],
+            PathRank::Prefix(length) => [1, length, 0],
+            PathRank::Exact => [2, 0, 0],
+            PathRank::Grpc { service, method } => [3, service, method],
+        };
+        [kind, first, second, self.has_method.into(), self.headers, self.query_params]
+    }
 }
 
 /// Fails for an invalid regular expression.

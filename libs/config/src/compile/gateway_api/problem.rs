@@ -1,6 +1,6 @@
 //! What is wrong with a field. One problem gives both a finding and a condition, so that the two cannot disagree.
 
-use super::status::{ACCEPTED, Condition, RESOLVED_REFS, Status, Statuses};
+use super::status::{ACCEPTED, Condition, RESOLVED_REFS, Status};
 use crate::compile::{
     finding::{Finding, Kind},
     inputs::located::Located,
@@ -77,11 +77,11 @@ pub(crate) fn resolved_refs(problems: &[Problem]) -> Condition {
     condition(RESOLVED_REFS, problems, "everything that it names exists")
 }
 
-/// The findings and statuses of all objects.
+/// The findings and the status of an object.
 #[derive(Default)]
 pub(crate) struct Report {
     pub(crate) findings: Vec<Finding>,
-    pub(crate) statuses: Statuses,
+    pub(crate) statuses: Vec<(String, Status)>,
 }
 
 impl Report {
@@ -99,6 +99,6 @@ impl Report {
             Status::Class(_) => format!("{kind}/{name}"),
             _ => format!("{kind}/{}/{name}", located.namespace()),
         };
-        self.statuses.insert(key, status);
+        self.statuses.push((key, status));
     }
 }

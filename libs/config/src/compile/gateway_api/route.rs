@@ -36,7 +36,7 @@ pub(crate) struct Source<'a> {
 /// A rule with one of its conditions.
 #[derive(Clone)]
 pub(crate) struct RankedRule {
-    rank: Rank,
+    pub(crate) rank: Rank,
     pub(crate) route: HttpRoute,
     pub(crate) location: Location,
 }

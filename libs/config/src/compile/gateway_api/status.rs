@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::name::ServiceName;
+use isthmus_core::{name::ServiceName, persistent_map::PersistentMap};
 
 use crate::resource::gateway_api::{reference::ParentRef, route::RouteKind};
 
@@ -23,7 +23,7 @@ pub const PROGRAMMED: &str = "Programmed";
 pub const INSECURE_FRONTEND: &str = "InsecureFrontendValidationMode";
 
 /// Statuses by `Kind/namespace/name`, or `GatewayClass/name`. Objects of other controllers have none.
-pub type Statuses = BTreeMap<String, Status>;
+pub type Statuses = PersistentMap<String, Status>;
 
 /// The conditions for each parent of a route, or each ancestor of a policy.
 pub type Parents = BTreeMap<ParentRef, Vec<Condition>>;

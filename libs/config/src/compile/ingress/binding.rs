@@ -1,176 +1,175 @@
-//! Binds VirtualServices to the servers of a Gateway, for the hosts that both have.
+//! Binds a VirtualService to the servers of its Gateways, for the hosts that both have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
+    hash::fnv1a,
     json_size::json_size,
     model::{
         HttpMatch, HttpRoute, StreamMatch, StreamRoute,
-        ingress::{SHARED_NAMESPACES, Server, ServerRoutes, ServerTls, VirtualHost},
+        ingress::{
+            Api, AttachedHost, Ingress, IngressRoutes, MAX_ROUTE_BYTES, SHARED_NAMESPACES, Server, ServerRoutes,
+            ServerTls,
+        },
     },
     name::cluster_domain,
 };
 
+use super::{proxies, server_tls};
 use crate::{
     compile::{
-        finding::{Finding, Kind},
-        inputs::{hosts::is_exported, local_objects::LocalObjects, located::Located},
+        attachments::Attachment,
+        finding::Kind,
+        inputs::{
+            hosts::is_exported,
+            located::Located,
+            named::{ISTIO_GATEWAY, ObjectId},
+        },
         routing::{precedence::precedence, virtual_service},
-        shared_sources::SharedSources,
+        shared_sources::{SharedOutput, SharedSources},
     },
     resource::{
         Body,
-        istio::{MESH, gateway, gateway_name},
+        istio::{
+            MESH, VirtualServiceSpec,
+            gateway::{self, GatewaySpec, Protocol, TlsMode},
+            gateway_name,
+        },
     },
 };
 
-/// The most bytes of routes in all servers of a Gateway. A proxy reads messages of up to 16 MiB.
-const MAX_ROUTE_BYTES: usize = 14 << 20;
+// Why a Gateway does not serve a VirtualService.
+const NOT_EXPORTED: &str = "cannot see this object; add the namespace of its proxies to exportTo";
+const NO_HOST: &str = "exposes none of these hosts to this namespace; add them to one of its servers";
+const NO_ROUTE: &str = "has no server that a rule fits; check the ports, and write tls rules for PASSTHROUGH, tcp rules \
+                        for TCP and terminated TLS, and http rules for the rest";
+const TOO_LARGE: &str = "would get more than 14 MiB of routes from this object; divide it into several VirtualServices";
 
-/// A VirtualService with the position of a Gateway in its `gateways`.
-type Reference<'a> = (&'a Located, usize);
+/// Returns the server at an index of a Gateway, without its routes.
+pub(super) fn server(index: usize, spec: &gateway::Server, tls: ServerTls) -> Server {
+    Server {
+        id: server_id(index, spec),
+        port: spec.port.number,
+        bind: spec.bind.parse().ok(),
+        hosts: spec.hosts.iter().map(|host| split_host(host, "").1.to_ascii_lowercase()).collect(),
+        https_redirect: spec.tls.as_ref().is_some_and(|tls| tls.https_redirect),
+        grpc_web: spec.port.protocol == Protocol::GrpcWeb,
+        routes: if reads_http(spec) { ServerRoutes::Http(vec![]) } else { ServerRoutes::Stream(vec![]) },
+        tls,
+    }
+}
 
-/// Returns the VirtualServices of each Gateway.
-pub(super) fn by_gateway<'a>(
-    objects: &'a LocalObjects,
-    exists: impl Fn(&str) -> bool,
-    findings: &mut Vec<Finding>,
-) -> BTreeMap<String, Vec<Reference<'a>>> {
-    let mut bound = BTreeMap::<_, Vec<_>>::new();
-    for located in objects.shared() {
-        let Body::VirtualService(spec) = &located.object.body else { continue };
-        let names = spec.gateways.iter().map(|name| gateway_name(name, located.namespace()));
-        for (name, index) in names.zip(0..).collect::<BTreeMap<_, _>>() {
-            if exists(&name) {
-                bound.entry(name).or_default().push((located, index));
-            } else if name != MESH {
-                let reason = format!("there is no Gateway {name}; create it, or write namespace/name of another one");
-                findings.push(located.finding(Kind::NoGateway, format!("spec.gateways[{index}]"), reason));
+/// The index alone would give routes to the wrong server of a proxy that has stored only half of a change.
+fn server_id(index: usize, spec: &gateway::Server) -> u64 {
+    let host = spec.hosts.first().map_or("", String::as_str);
+    fnv1a(format!("{index} {} {} {host}", spec.bind, spec.port.number).into_bytes())
+}
+
+fn passes_through(spec: &gateway::Server) -> bool {
+    spec.tls_in_use().is_some_and(|tls| tls.mode == TlsMode::Passthrough)
+}
+
+fn reads_http(spec: &gateway::Server) -> bool {
+    matches!(spec.port.protocol, Protocol::Http | Protocol::Https | Protocol::GrpcWeb) && !passes_through(spec)
+}
+
+pub(super) fn compile(
+    sources: &SharedSources<'_>,
+    located: &Located,
+    spec: &VirtualServiceSpec,
+    output: &mut SharedOutput,
+) {
+    let names = spec.gateways.iter().map(|name| gateway_name(name, located.namespace()));
+    for (name, index) in names.zip(0..).filter(|(name, _)| name != MESH).collect::<BTreeMap<_, usize>>() {
+        let field = format!("spec.gateways[{index}]");
+        let Some((gateway, gateway_spec)) = find_gateway(sources, &name) else {
+            let reason = format!("there is no Gateway {name}; create it, or write namespace/name of another one");
+            output.findings.push(located.finding(Kind::NoGateway, field, reason));
+            continue;
+        };
+        // The DestinationRules for the namespace of the proxies have the subsets.
+        let caller = proxies::namespace(gateway_spec, gateway.namespace(), sources.own_gateways());
+        let routes = virtual_service::routes(located, sources.objects, &name, &mut output.findings);
+        let (http, streams) = sources.resolve(&routes, Some(caller), &mut output.findings);
+        let bound = Bound { located, hosts: hosts_of(located), http, streams };
+        match bound.attach(gateway, gateway_spec) {
+            Ok(attachment) => output.attachments.push(attachment),
+            Err(reason) => {
+                let finding = located.finding(Kind::Invalid, field, format!("Gateway {name} {reason}"));
+                output.findings.push(finding.advice_if(reason != TOO_LARGE));
             }
         }
     }
-    bound
 }
 
-/// What has become of a VirtualService, at the server where it got furthest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
-    NotExported,
-    NoHost,
-    NoRoute,
-    Served,
-    TooLarge,
+fn find_gateway<'a>(sources: &SharedSources<'a>, name: &str) -> Option<(&'a Located, &'a GatewaySpec)> {
+    let (namespace, name) = name.split_once('/')?;
+    let located = sources.reader.get(ISTIO_GATEWAY, namespace, name)?;
+    let Body::Gateway(spec) = &located.object.body else { return None };
+    Some((located, &**spec))
 }
 
+/// A VirtualService with its routes for one Gateway.
 struct Bound<'a> {
-    reference: Reference<'a>,
+    located: &'a Located,
     hosts: Vec<String>,
     http: Vec<HttpRoute>,
     streams: Vec<StreamRoute>,
-    /// The size of all that in the feed.
-    bytes: usize,
-    outcome: Outcome,
-}
-
-/// The VirtualServices of one Gateway, the oldest first.
-pub(super) struct Binding<'a> {
-    namespace: &'a str,
-    bound: Vec<Bound<'a>>,
-    bytes: usize,
-}
-
-impl<'a> Binding<'a> {
-    /// `caller` is the namespace of the proxies, whose DestinationRules have the subsets.
-    pub(super) fn new(
-        sources: &SharedSources<'_>,
-        (gateway, namespace): (&str, &'a str),
-        caller: &str,
-        mut references: Vec<Reference<'a>>,
-        findings: &mut Vec<Finding>,
-    ) -> Self {
-        references.sort_by_key(|(located, _)| precedence(located));
-        let bind = |reference @ (located, _): Reference<'a>| {
-            let routes = virtual_service::routes(located, sources.objects, gateway, findings);
-            let ((http, streams), hosts) = (sources.resolve(&routes, Some(caller), findings), hosts_of(located));
-            let bytes = json_size(&(&hosts, &http, &streams));
-            let is_visible =
-                SHARED_NAMESPACES.iter().chain([&namespace]).any(|to| is_exported(&located.object, Some(to)));
-            let outcome = if is_visible { Outcome::NoHost } else { Outcome::NotExported };
-            Bound { reference, hosts, http, streams, bytes, outcome }
-        };
-        Self { namespace, bound: references.into_iter().map(bind).collect(), bytes: 0 }
-    }
-
-    /// Returns a server with its routes.
-    pub(super) fn server(&mut self, spec: &gateway::Server, tls: ServerTls) -> Server {
-        let exposed: Vec<_> = spec.hosts.iter().map(|host| split_host(host, self.namespace)).collect();
-        let grpc_web = spec.port.protocol == gateway::Protocol::GrpcWeb;
-        let is_http = grpc_web || matches!(spec.port.protocol, gateway::Protocol::Http | gateway::Protocol::Https);
-        let reads_http = is_http && tls != ServerTls::Passthrough;
-        let mut server = Server {
-            port: spec.port.number,
-            bind: spec.bind.parse().ok(),
-            hosts: exposed.iter().map(|(_, host)| host.clone()).collect(),
-            https_redirect: spec.tls.as_ref().is_some_and(|tls| tls.https_redirect),
-            grpc_web,
-            routes: if reads_http { ServerRoutes::Http(vec![]) } else { ServerRoutes::Stream(vec![]) },
-            tls,
-        };
-        for bound in self.bound.iter_mut().filter(|bound| bound.outcome != Outcome::NotExported) {
-            let allowed = exposed.iter().filter(|(from, _)| ["*", bound.reference.0.namespace()].contains(from));
-            let hosts = common_hosts(allowed.map(|(_, host)| host), &bound.hosts);
-            let outcome = if hosts.is_empty() {
-                Outcome::NoHost
-            } else if self.bytes + bound.bytes > MAX_ROUTE_BYTES {
-                Outcome::TooLarge
-            } else if bound.add_to(&mut server, hosts) {
-                self.bytes += bound.bytes;
-                Outcome::Served
-            } else {
-                Outcome::NoRoute
-            };
-            bound.outcome = bound.outcome.max(outcome);
-        }
-        if let (ServerTls::Passthrough, ServerRoutes::Stream(routes)) = (&server.tls, &server.routes) {
-            // It takes only the names that it has routes for, and leaves the others to further servers of the port.
-            server.hosts = routes.iter().flat_map(|route| &route.matches).flat_map(|it| it.sni_hosts.clone()).collect();
-        }
-        server
-    }
-
-    /// Returns a finding for each VirtualService that is not served.
-    pub(super) fn findings(&self, gateway: &str) -> impl Iterator<Item = Finding> {
-        self.bound.iter().filter_map(move |Bound { reference: (located, index), outcome, .. }| {
-            let reason = match outcome {
-                Outcome::Served => return None,
-                Outcome::NotExported => "cannot see this object; add the namespace of its proxies to exportTo",
-                Outcome::NoHost => "exposes none of these hosts to this namespace; add them to one of its servers",
-                Outcome::NoRoute => "has no server that a rule fits; check the ports, and write tls rules for PASSTHROUGH, tcp rules for TCP and terminated TLS, and http rules for the rest",
-                Outcome::TooLarge => "has reached the limit of 14 MiB of routes; divide its hosts among several Gateways",
-            };
-            let field = format!("spec.gateways[{index}]");
-            let finding = located.finding(Kind::Invalid, field, format!("Gateway {gateway} {reason}"));
-            Some(finding.advice_if(*outcome != Outcome::TooLarge))
-        })
-    }
 }
 
 impl Bound<'_> {
-    /// Adds the routes that fit a server. Returns false if there are none.
-    fn add_to(&self, server: &mut Server, hosts: Vec<String>) -> bool {
-        match &mut server.routes {
-            ServerRoutes::Http(all) => {
-                let routes: Vec<_> = self.http.iter().filter_map(|route| http_on_port(route, server.port)).collect();
-                let has_routes = !routes.is_empty();
-                all.extend(has_routes.then_some(VirtualHost { hosts, routes }));
-                has_routes
+    fn attach(&self, gateway: &Located, spec: &GatewaySpec) -> Result<Attachment, &'static str> {
+        let namespace = gateway.namespace();
+        if !SHARED_NAMESPACES.iter().chain([&namespace]).any(|to| is_exported(&self.located.object, Some(to))) {
+            return Err(NOT_EXPORTED);
+        }
+        let mut virtual_hosts = vec![];
+        let mut streams = vec![];
+        let mut has_host = false;
+        let mut bytes = 0;
+        for (index, server) in spec.servers.iter().enumerate() {
+            let exposed = server.hosts.iter().map(|host| split_host(host, namespace));
+            let allowed = exposed.filter(|(from, _)| ["*", self.located.namespace()].contains(from));
+            let hosts = common_hosts(allowed.map(|(_, host)| host), &self.hosts);
+            if hosts.is_empty()
+                || server.unsupported().is_some()
+                || server.tls_in_use().is_some_and(server_tls::is_left_out)
+            {
+                continue;
             }
-            ServerRoutes::Stream(all) => {
-                let (before, names) = (all.len(), (server.tls == ServerTls::Passthrough).then_some(hosts.as_slice()));
-                all.extend(self.streams.iter().filter_map(|route| stream_on_port(route, server.port, names)));
-                all.len() > before
+            has_host = true;
+            let id = server_id(index, server);
+            let port = server.port.number;
+            if reads_http(server) {
+                let routes: Vec<_> = self.http.iter().filter_map(|route| http_on_port(route, port)).collect();
+                if !routes.is_empty() {
+                    let attached = AttachedHost { server: id, hosts, routes, ranks: vec![] };
+                    bytes += json_size(&attached);
+                    virtual_hosts.push(attached);
+                }
+            } else {
+                let names = passes_through(server).then_some(hosts.as_slice());
+                for route in self.streams.iter().filter_map(|route| stream_on_port(route, port, names)) {
+                    bytes += json_size(&route);
+                    streams.push((id, route));
+                }
+            }
+            if bytes > MAX_ROUTE_BYTES {
+                return Err(TOO_LARGE);
             }
         }
+        if virtual_hosts.is_empty() && streams.is_empty() {
+            return Err(if has_host { NO_ROUTE } else { NO_HOST });
+        }
+        let (created_ms, name, file) = precedence(self.located);
+        let http = IngressRoutes {
+            gateway: Ingress::key_of(Api::Istio, namespace, &gateway.object.metadata.name),
+            object: format!("VirtualService/{}", self.located.qualified_name()),
+            created_ms,
+            tie_breaker: format!("{name} {file}"),
+            virtual_hosts,
+        };
+        Ok(Attachment::new(ObjectId::of(gateway), http, streams))
     }
 }
 
@@ -184,7 +183,10 @@ fn http_on_port(route: &HttpRoute, port: u16) -> Option<HttpRoute> {
 /// Returns a `tls` rule limited to the `names` that it may take, or, without these, a `tcp` rule.
 fn stream_on_port(route: &StreamRoute, port: u16, names: Option<&[String]>) -> Option<StreamRoute> {
     let limit = |rule: &StreamMatch| {
-        let sni_hosts = names.map_or_else(|| rule.sni_hosts.clone(), |names| common_hosts(names, &rule.sni_hosts));
+        let sni_hosts = names.map_or_else(
+            || rule.sni_hosts.clone(),
+            |names| common_hosts(names.iter().map(String::as_str), &rule.sni_hosts),
+        );
         let fits = rule.port.is_none_or(|own| own == port) && sni_hosts.is_empty() == names.is_none();
         fits.then(|| StreamMatch { sni_hosts, ..rule.clone() })
     };
@@ -204,15 +206,28 @@ fn hosts_of(located: &Located) -> Vec<String> {
 }
 
 /// Splits a host of a server into the namespace that may route it, or `*`, and the name.
-pub(super) fn split_host<'a>(text: &'a str, own_namespace: &'a str) -> (&'a str, String) {
+pub(super) fn split_host<'a>(text: &'a str, own_namespace: &'a str) -> (&'a str, &'a str) {
     let (namespace, host) = text.split_once('/').unwrap_or(("*", text));
-    (if namespace == "." { own_namespace } else { namespace }, host.to_ascii_lowercase())
+    (if namespace == "." { own_namespace } else { namespace }, host)
 }
 
-/// Returns the more specific one of each two hosts that overlap.
-fn common_hosts<'a>(these: impl IntoIterator<Item = &'a String>, those: &'a [String]) -> Vec<String> {
-    let covers = |wide: &str, host: &str| wide == host || wide.strip_prefix('*').is_some_and(|end| host.ends_with(end));
-    let pairs = these.into_iter().flat_map(|this| those.iter().flat_map(move |that| [(this, that), (that, this)]));
-    let common: BTreeSet<_> = pairs.filter(|(wide, host)| covers(wide, host)).map(|(_, host)| host).collect();
-    common.into_iter().cloned().collect()
+/// Returns the more specific one of each two hosts that overlap, in lower case.
+fn common_hosts<'a>(these: impl Iterator<Item = &'a str>, those: &[String]) -> Vec<String> {
+    let mut common = BTreeSet::new();
+    for this in these {
+        for that in those {
+            if covers(this, that) {
+                common.insert(that.to_ascii_lowercase());
+            } else if covers(that, this) {
+                common.insert(this.to_ascii_lowercase());
+            }
+        }
+    }
+    common.into_iter().collect()
+}
+
+fn covers(wide: &str, host: &str) -> bool {
+    let Some(end) = wide.strip_prefix('*') else { return wide.eq_ignore_ascii_case(host) };
+    let own_end = host.len().checked_sub(end.len()).and_then(|start| host.get(start..));
+    own_end.is_some_and(|own| own.eq_ignore_ascii_case(end))
 }

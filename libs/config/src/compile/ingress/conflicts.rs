@@ -1,17 +1,123 @@
 //! Reports servers that claim the same port and host on the same proxies. The proxies serve the oldest Gateway.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::ingress::{OwnGateway, OwnGateways};
+use isthmus_core::model::ingress::{OwnGateway, OwnGateways, TARGET_PORTS};
 
 use super::{binding::split_host, proxies};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::located::Located,
+        inputs::{
+            located::Located,
+            named::{ISTIO_GATEWAY, NamedChanges, NamedObjects, ObjectId},
+        },
     },
-    resource::istio::gateway::{GatewaySpec, Protocol, Server, TlsMode},
+    resource::{
+        Body,
+        istio::gateway::{GatewaySpec, Protocol, Server, TlsMode},
+    },
 };
+
+/// A Gateway, and the index of a server in it.
+type ServerId = (ObjectId, usize);
+
+/// Finds the Gateways that may be in a conflict, so that the others are not looked at.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Conflicts {
+    /// The servers by port and host. A port and its usual target count as the same port.
+    by_host: BTreeMap<(u16, String), BTreeSet<ServerId>>,
+    /// The keys of `by_host` with several servers.
+    contested: BTreeSet<(u16, String)>,
+    by_protocol: BTreeMap<(u16, &'static str), BTreeSet<ServerId>>,
+    findings: Vec<Finding>,
+}
+
+impl Conflicts {
+    /// `has_new_names` is true if `own` may differ from that of the last call.
+    pub(crate) fn update(
+        &mut self,
+        objects: &NamedObjects,
+        changes: &NamedChanges,
+        own: &OwnGateways,
+        has_new_names: bool,
+    ) {
+        let mut is_outdated = changes.has_moves || has_new_names;
+        for (id, before) in changes.changed.iter().filter(|(id, _)| id.kind == ISTIO_GATEWAY) {
+            self.index(id, before.as_ref(), false);
+            self.index(id, objects.get(id), true);
+            is_outdated = true;
+        }
+        if is_outdated {
+            let suspects = self.suspects().into_iter().filter_map(|id| with_spec(objects.get(id)?)).collect();
+            self.findings.clear();
+            report(suspects, own, &mut self.findings);
+        }
+    }
+
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// Returns the Gateways that share a host, or that have a port which not all of its servers can share.
+    fn suspects(&self) -> BTreeSet<&ObjectId> {
+        let is_mixed = |port: u16| {
+            let has = |protocol: &'static str| self.by_protocol.contains_key(&(port, protocol));
+            has("TCP") || has("HTTP") && has("TLS")
+        };
+        let by_port = self.by_protocol.iter().filter(|((port, _), _)| is_mixed(*port)).map(|(_, servers)| servers);
+        let by_host = self.contested.iter().filter_map(|key| self.by_host.get(key));
+        by_port.chain(by_host).flatten().map(|(gateway, _)| gateway).collect()
+    }
+
+    fn index(&mut self, id: &ObjectId, version: Option<&Located>, is_present: bool) {
+        let Some((located, gateway)) = version.and_then(with_spec) else { return };
+        for (index, server) in gateway.servers.iter().enumerate() {
+            let port = usual_target(server.port.number);
+            let protocol = Claim { located, gateway, server, target_ports: &[] }.protocol();
+            let server_id = (id.clone(), index);
+            set_member(&mut self.by_protocol, (port, protocol), &server_id, is_present);
+            for host in &server.hosts {
+                let key = (port, split_host(host, "").1.to_ascii_lowercase());
+                if set_member(&mut self.by_host, key.clone(), &server_id, is_present) > 1 {
+                    self.contested.insert(key);
+                } else {
+                    self.contested.remove(&key);
+                }
+            }
+        }
+    }
+}
+
+/// Adds a server to a set, or removes it. Returns the size of the set.
+fn set_member<K: Ord>(
+    sets: &mut BTreeMap<K, BTreeSet<ServerId>>,
+    key: K,
+    server: &ServerId,
+    is_present: bool,
+) -> usize {
+    let mut set = sets.remove(&key).unwrap_or_default();
+    if is_present {
+        set.insert(server.clone());
+    } else {
+        set.remove(server);
+    }
+    let size = set.len();
+    if size > 0 {
+        sets.insert(key, set);
+    }
+    size
+}
+
+fn with_spec(located: &Located) -> Option<(&Located, &GatewaySpec)> {
+    let Body::Gateway(spec) = &located.object.body else { return None };
+    Some((located, &**spec))
+}
+
+/// Returns the port on which the mesh's own gateways serve a port by default.
+fn usual_target(number: u16) -> u16 {
+    TARGET_PORTS.iter().find(|(port, _)| *port == number).map_or(number, |(_, target)| *target)
+}
 
 #[derive(Clone, Copy)]
 struct Claim<'a> {
@@ -25,7 +131,7 @@ struct Claim<'a> {
 /// The first claims on an address, a port and a host, one for each set of proxies. An empty host stands for the port.
 type Claims<'a> = BTreeMap<(&'a str, u16, String), Vec<Claim<'a>>>;
 
-pub(super) fn report(mut gateways: Vec<(&Located, &GatewaySpec)>, own: &OwnGateways, findings: &mut Vec<Finding>) {
+fn report(mut gateways: Vec<(&Located, &GatewaySpec)>, own: &OwnGateways, findings: &mut Vec<Finding>) {
     gateways.sort_by_key(|(located, _)| {
         let metadata = &located.object.metadata;
         (metadata.created_ms, &metadata.namespace, &metadata.name)
@@ -55,7 +161,7 @@ impl<'a> Claim<'a> {
         }
         let mut problems = vec![];
         for (index, host) in self.server.hosts.iter().enumerate() {
-            let (_, host) = split_host(host, "");
+            let host = split_host(host, "").1.to_ascii_lowercase();
             let Some(first) = self.earlier(claims, host.clone()) else { continue };
             let passes = [self, first]
                 .iter()

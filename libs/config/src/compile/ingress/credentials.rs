@@ -4,7 +4,7 @@
 //! beside the object that names it. Any other proxy must be listed in an annotation of the Secret, to which control adds
 //! the service accounts that RBAC allows to list Secrets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use isthmus_core::{
     model::{
@@ -14,29 +14,30 @@ use isthmus_core::{
     name::SYSTEM_NAMESPACE,
 };
 
-use crate::{compile::shared_sources::SharedSources, resource::Body};
+use crate::{
+    compile::{inputs::dependencies::Reader, shared_sources::SharedSources},
+    resource::Body,
+};
 
 /// The most service accounts that are read from the annotation.
 const MAX_READERS: usize = 64;
 
 /// All Secrets.
 pub(crate) struct Secrets<'a> {
-    /// The content and the readers of each, by namespace and name.
-    all: BTreeMap<(&'a str, &'a str), (&'a Pem, &'a str)>,
+    reader: &'a Reader<'a>,
     pub(super) own_gateways: OwnGateways,
 }
 
 impl<'a> Secrets<'a> {
-    pub(in crate::compile) fn new(sources: &SharedSources<'a>) -> Self {
-        let secrets = sources.objects.shared().filter_map(|located| {
-            let (Body::Secret(secret), metadata) = (&located.object.body, &located.object.metadata) else {
-                return None;
-            };
-            let readers = metadata.annotations.get(READERS_ANNOTATION).map_or("", String::as_str);
-            Some(((metadata.namespace.as_str(), metadata.name.as_str()), (&secret.pem, readers)))
-        });
-        let all = secrets.filter(|((namespace, name), _)| !is_of_control_plane(namespace, name)).collect();
-        Self { all, own_gateways: sources.own_gateways().clone() }
+    pub(in crate::compile) fn new(sources: &'a SharedSources<'a>) -> Self {
+        Self { reader: &sources.reader, own_gateways: sources.own_gateways().clone() }
+    }
+
+    /// Returns the content and the readers of a Secret.
+    fn get(&self, namespace: &str, name: &str) -> Option<(&'a Pem, &'a str)> {
+        let located = self.reader.get("Secret", namespace, name).filter(|_| !is_of_control_plane(namespace, name))?;
+        let Body::Secret(secret) = &located.object.body else { return None };
+        Some((&secret.pem, located.object.metadata.annotations.get(READERS_ANNOTATION).map_or("", String::as_str)))
     }
 
     /// Returns a credential for each reader of a `credentialName` in an object of `namespace`. `own_accounts` are those
@@ -82,8 +83,8 @@ impl<'a> Secrets<'a> {
     /// Returns the content of a Secret, with the roots of `<name>-cacert` if that exists, and its readers.
     fn find(&self, namespace: &str, name: &str) -> Option<(Pem, String)> {
         let companion = format!("{name}-cacert");
-        let own = self.all.get(&(namespace, name));
-        let roots = self.all.get(&(namespace, companion.as_str()));
+        let own = self.get(namespace, name);
+        let roots = self.get(namespace, &companion);
         let (Pem { roots: certificates, revocations, .. }, _) = roots.or(own)?;
         let pem = own.map(|(pem, _)| Pem::clone(pem)).unwrap_or_default();
         Some((Pem { roots: certificates.clone(), revocations: revocations.clone(), ..pem }, own.or(roots)?.1.into()))

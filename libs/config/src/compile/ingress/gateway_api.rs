@@ -1,8 +1,8 @@
 //! Compiles each Gateway of the Gateway API to an ingress, and every object of that API to its status.
 //!
 //! ```text
-//! classes, grants, certificates ─► gateway, listener ──────────┐
-//! translated routes ─────────────► backends, mesh, attachment ─┴─► server: Ingress, Credentials
+//! a route ───► backends, mesh, attachment ─► attachments ─┐
+//! a Gateway ─► gateway, listener ─────────────────────────┴─► server: Ingress, Credentials
 //! ```
 
 mod attachment;
@@ -16,46 +16,56 @@ mod proxies;
 mod server;
 mod waypoint;
 
-use std::sync::Arc;
-
-use self::{attachment::Attachments, gateway::Gateway};
+use self::gateway::Gateway;
 pub use crate::compile::gateway_api::status;
 use crate::{
     compile::{
-        gateway_api::{catalog::Catalog, problem::Report, route},
+        attachments::Attachments,
+        gateway_api::{
+            catalog::{Catalog, spec_of},
+            problem::Report,
+            route,
+        },
+        inputs::located::Located,
         shared_sources::{SharedOutput, SharedSources},
     },
     resource::{gateway_api::Spec, istio::waypoint::CLASS as WAYPOINT_CLASS},
 };
 
-pub(in crate::compile) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
-    let catalog = Catalog::new(sources.objects);
-    let (mut report, mut attachments) = (Report::default(), Attachments::new(sources, &catalog));
-    for (located, spec) in &catalog.objects {
-        match spec {
-            Spec::Class(class) => gateway::report_class(located, class, &mut report),
-            Spec::Gateway(spec) if spec.gateway_class_name == WAYPOINT_CLASS => {
-                waypoint::report(located, spec, &catalog, &mut report);
-                attachments.add_waypoint(located);
-            }
-            Spec::Gateway(spec) => {
-                attachments.add_gateway(located, Gateway::new(located, spec, (sources, &catalog), &mut report))
-            }
-            _ => {}
+pub(super) fn compile_route(sources: &SharedSources<'_>, located: &Located, output: &mut SharedOutput) {
+    let Some(route) = route::Source::new(located) else { return };
+    let mut report = Report::default();
+    output.attachments = attachment::attach(sources, route, &mut report);
+    output.findings = report.findings;
+    output.statuses = report.statuses;
+}
+
+/// Compiles an object that is no route.
+pub(super) fn compile(
+    sources: &SharedSources<'_>,
+    located: &Located,
+    attachments: &Attachments,
+    output: &mut SharedOutput,
+) {
+    let catalog = Catalog::new(&sources.reader);
+    let mut report = Report::default();
+    match spec_of(&located.object) {
+        Some(Spec::Class(class)) => gateway::report_class(located, class, &mut report),
+        Some(Spec::Gateway(spec)) if spec.gateway_class_name == WAYPOINT_CLASS => {
+            waypoint::report(located, spec, &catalog, &mut report);
         }
-    }
-    for route in catalog.objects.iter().filter_map(|(located, _)| route::Source::new(located)) {
-        attachments.add_route(route, &mut report);
-    }
-    for (located, spec) in &catalog.objects {
-        if let Spec::BackendTls(policy) = spec {
-            backend_tls_status::report(located, policy, sources, &attachments.callers, &mut report);
+        Some(Spec::Gateway(spec)) => {
+            if let Some(gateway) = Gateway::new(located, spec, sources, &catalog, &mut report) {
+                output.resources =
+                    server::resources(&gateway, attachments, sources.objects.named(), &mut report.findings);
+                gateway.report(attachments, &mut report);
+            }
         }
-    }
-    for gateway in attachments.into_gateways() {
-        output.resources.extend(server::resources(&gateway));
-        gateway.report(&mut report);
+        Some(Spec::BackendTls(policy)) => {
+            backend_tls_status::report(located, policy, sources, attachments, &mut report)
+        }
+        Some(Spec::Route(..) | Spec::Grant(_)) | None => {}
     }
     output.findings = report.findings;
-    output.gateway_statuses = Some(Arc::new(report.statuses));
+    output.statuses = report.statuses;
 }

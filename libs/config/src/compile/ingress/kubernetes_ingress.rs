@@ -14,7 +14,7 @@ use isthmus_core::{
 };
 
 use self::hosts::{ANY_HOST, Hosts};
-use super::{ServicesByNamespace, credentials::Secrets, server_tls::TlsCompiler};
+use super::{credentials::Secrets, proxies, server_tls::TlsCompiler};
 use crate::{
     compile::{
         finding::{Finding, Kind},
@@ -54,8 +54,7 @@ pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     }
     let mut selector = sources.own_gateways().ingress.labels.clone();
     selector.retain(|label, _| label == "istio");
-    let services =
-        ServicesByNamespace::default().target_ports(sources, (SYSTEM_NAMESPACE, &selector), &[80, 443], |_, _| ());
+    let services = proxies::target_ports(sources, SYSTEM_NAMESPACE, &selector, &[80, 443], |_, _| ());
     output.resources.push(Resource::Ingress(Box::new(Ingress {
         namespace: SYSTEM_NAMESPACE.into(),
         name: NAME.into(),

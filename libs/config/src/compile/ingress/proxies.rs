@@ -70,53 +70,47 @@ impl Service<'_> {
     }
 }
 
-/// The Services of the namespaces that were read so far.
-#[derive(Default)]
-pub(crate) struct ServicesByNamespace<'a>(BTreeMap<&'a str, Vec<Service<'a>>>);
-
-impl<'a> ServicesByNamespace<'a> {
-    /// Returns the Services that may lead the ports of a Gateway in a namespace to other ones. `report` gets the faults of
-    /// its selector.
-    pub(crate) fn target_ports(
-        &mut self,
-        sources: &SharedSources<'a>,
-        (namespace, selector): (&'a str, &Labels),
-        served: &[u16],
-        mut report: impl FnMut(Kind, String),
-    ) -> Vec<ServicePorts> {
-        let mut all = vec![];
-        let mut has_proxies = own_gateway(selector, sources.own_gateways()).is_some();
-        let own = Some(namespace).filter(|own| !SHARED_NAMESPACES.contains(own));
-        for namespace in SHARED_NAMESPACES.into_iter().chain(own) {
-            let services = self.0.entry(namespace).or_insert_with(|| services_in(sources, namespace));
-            // For each port, the first Service with a label of the Gateway, and its target.
-            let mut firsts = BTreeMap::new();
-            for service in services.iter().filter(|service| may_overlap(&service.spec.selector, selector)) {
-                let own_selector = &service.spec.selector;
-                let shares_label = own_selector.keys().any(|label| selector.contains_key(label));
-                has_proxies |= shares_label;
-                let ports = service.targets(served, |port, name| {
-                    if shares_label {
-                        report(Kind::Unsupported, named(port, name));
-                    }
-                });
-                for &(port, target) in ports.iter().filter(|_| shares_label) {
-                    let (first, first_target) = *firsts.entry(port).or_insert((service, target));
-                    if first_target != target && may_overlap(&first.spec.selector, own_selector) {
-                        report(Kind::TakesPrecedence, disagreement(port, first.name, service.name));
-                    }
+/// Returns the Services that may lead the ports of a Gateway in a namespace to other ones. `report` gets the faults of
+/// its selector.
+pub(super) fn target_ports(
+    sources: &SharedSources<'_>,
+    namespace: &str,
+    selector: &Labels,
+    served: &[u16],
+    mut report: impl FnMut(Kind, String),
+) -> Vec<ServicePorts> {
+    let mut all = vec![];
+    let mut has_proxies = own_gateway(selector, sources.own_gateways()).is_some();
+    let own = Some(namespace).filter(|own| !SHARED_NAMESPACES.contains(own));
+    for namespace in SHARED_NAMESPACES.into_iter().chain(own) {
+        let services = services_in(sources, namespace, selector);
+        // For each port, the first Service with a label of the Gateway, and its target.
+        let mut firsts = BTreeMap::new();
+        for service in services.iter().filter(|service| may_overlap(&service.spec.selector, selector)) {
+            let own_selector = &service.spec.selector;
+            let shares_label = own_selector.keys().any(|label| selector.contains_key(label));
+            has_proxies |= shares_label;
+            let ports = service.targets(served, |port, name| {
+                if shares_label {
+                    report(Kind::Unsupported, named(port, name));
                 }
-                all.push(ServicePorts { namespace: namespace.into(), selector: own_selector.clone(), ports });
+            });
+            for &(port, target) in ports.iter().filter(|_| shares_label) {
+                let (first, first_target) = *firsts.entry(port).or_insert((service, target));
+                if first_target != target && may_overlap(&first.spec.selector, own_selector) {
+                    report(Kind::TakesPrecedence, disagreement(port, first.name, service.name));
+                }
             }
+            all.push(ServicePorts { namespace: namespace.into(), selector: own_selector.clone(), ports });
         }
-        if !has_proxies {
-            let label = sources.own_gateways().ingress.labels.get("istio").map_or("", String::as_str);
-            let reason = format!("no Service of a gateway has these labels; the mesh's own ingress has istio: {label}");
-            report(Kind::NoEndpoints, reason);
-        }
-        remove_unchanged_ports(&mut all);
-        all
     }
+    if !has_proxies {
+        let label = sources.own_gateways().ingress.labels.get("istio").map_or("", String::as_str);
+        let reason = format!("no Service of a gateway has these labels; the mesh's own ingress has istio: {label}");
+        report(Kind::NoEndpoints, reason);
+    }
+    remove_unchanged_ports(&mut all);
+    all
 }
 
 /// Removes the ports that lead to themselves, unless they keep a later Service from leading that port elsewhere.
@@ -142,9 +136,19 @@ fn disagreement(port: u16, first: &str, later: &str) -> String {
     )
 }
 
-fn services_in<'a>(sources: &SharedSources<'a>, namespace: &str) -> Vec<Service<'a>> {
-    let objects = sources.services_in(namespace).flat_map(|compiled| sources.objects_of(&compiled.service.name));
-    let selecting = objects.filter_map(|located| match &located.object.body {
+/// Returns the Services of a namespace that may be those of the proxies with a selector.
+fn services_in<'a>(sources: &SharedSources<'a>, namespace: &str, selector: &Labels) -> Vec<Service<'a>> {
+    // A Gateway for the mesh's own proxies is usually beside applications. Their Services would all change it, so until
+    // it selects a pod there, only those with one of its labels count.
+    let is_beside_applications = !SHARED_NAMESPACES.contains(&namespace)
+        && sources.own_gateways().selected_by(selector).is_some()
+        && sources.workloads_with(namespace, selector).next().is_none();
+    let objects = if is_beside_applications {
+        sources.services_selecting(namespace, selector)
+    } else {
+        sources.services_in(namespace).flat_map(|compiled| sources.objects.of_service(&compiled.service.name)).collect()
+    };
+    let selecting = objects.into_iter().filter_map(|located| match &located.object.body {
         Body::Service(spec) if !spec.selector.is_empty() => {
             let metadata = &located.object.metadata;
             let translates_ports = !metadata.labels.contains_key(NO_TRANSLATION_LABEL);

@@ -28,7 +28,7 @@ pub(crate) struct TlsCompiler<'a> {
 impl TlsCompiler<'_> {
     /// Returns the settings. `None`: the server is left out.
     pub(crate) fn compile(&mut self, tls: &ServerTlsSettings) -> Option<ServerTls> {
-        let has_pins = !tls.verify_certificate_hash.is_empty() || !tls.verify_certificate_spki.is_empty();
+        let has_pins = has_pins(tls);
         match tls.mode {
             TlsMode::Passthrough => Some(ServerTls::Passthrough),
             TlsMode::AutoPassthrough => {
@@ -122,6 +122,15 @@ impl TlsCompiler<'_> {
     fn unsupported(&mut self, field: &str, reason: &str) {
         self.problems.push((Kind::Unsupported, field.into(), reason.into()));
     }
+}
+
+/// Returns true if [`TlsCompiler::compile`] leaves a server with these settings out.
+pub(super) fn is_left_out(tls: &ServerTlsSettings) -> bool {
+    tls.mode == TlsMode::AutoPassthrough || tls.mode == TlsMode::IstioMutual && has_pins(tls)
+}
+
+fn has_pins(tls: &ServerTlsSettings) -> bool {
+    !tls.verify_certificate_hash.is_empty() || !tls.verify_certificate_spki.is_empty()
 }
 
 /// Returns the Secrets of the certificates, each with its field.

@@ -10,6 +10,7 @@ use isthmus_core::{
 use super::{attached, gateway_names, root_namespaces::RootNamespaces};
 use crate::resource::{
     Body, Object,
+    gateway_api::Spec,
     istio::{MESH, service_entry::service_of_host},
 };
 
@@ -96,6 +97,20 @@ pub(crate) fn is_shared(object: &Object) -> bool {
                 || spec.gateways.iter().any(|one| one != MESH)
         }
         _ => true,
+    }
+}
+
+/// Returns true for the shared objects of which an ingress may have one for each host. No compiler goes through them all.
+pub(crate) fn is_read_by_name(object: &Object) -> bool {
+    match &object.body {
+        Body::Gateway(_) | Body::Secret(_) => true,
+        Body::VirtualService(spec) => {
+            wildcard_suffixes(object).next().is_none() && !spec.is_delegate() && spec.delegates().next().is_none()
+        }
+        Body::GatewayApi(Spec::Route(_, route)) => {
+            route.parent_refs.iter().all(|parent| parent.service_entry(&object.metadata.namespace).is_none())
+        }
+        _ => false,
     }
 }
 

@@ -15,7 +15,10 @@ use super::{
     delegations::{self, Delegation},
     global, hosts,
     located::Located,
-    rollouts, unsupported,
+    named::{NamedChanges, NamedObjects},
+    rollouts,
+    service_selectors::{SelectedLabel, ServiceSelectors},
+    unsupported,
 };
 use crate::{
     compile::{
@@ -28,12 +31,14 @@ use crate::{
 /// The security policies of a namespace, by file and position.
 pub(crate) type NamespacePolicies = ByPosition<Located>;
 
-/// The services that a new version of the files concerns.
+/// The services and the named objects that a new version of the files concerns.
 #[derive(Default)]
 pub(crate) struct Changes {
     pub(crate) changed: BTreeSet<ServiceName>,
     /// Those whose objects are the same, but at other positions.
     pub(crate) moved: Vec<ServiceName>,
+    pub(crate) named: NamedChanges,
+    pub(crate) selectors: BTreeSet<SelectedLabel>,
 }
 
 /// Something of each object, by its file and its position there.
@@ -44,7 +49,10 @@ type ByPosition<T> = BTreeMap<(Arc<str>, usize), T>;
 pub(crate) struct LocalObjects {
     files: Arc<Files>,
     by_service: BTreeMap<ServiceName, Vec<Located>>,
-    /// Objects that are not for one service, such as Namespaces and FailoverPolicies.
+    selectors: ServiceSelectors,
+    /// Objects that are not for one service.
+    named: NamedObjects,
+    /// Those of them that compilers go through, such as Namespaces and FailoverPolicies.
     shared: ByPosition<Located>,
     /// Counts the changes of `shared`.
     shared_version: u64,
@@ -97,7 +105,11 @@ impl LocalObjects {
             }
             shared_changed |= self.shared_in(&name).ne(&shared_before);
         }
-        let mut changes = Changes::default();
+        let mut changes = Changes {
+            named: self.named.take_changes(),
+            selectors: self.selectors.take_changes(),
+            ..Changes::default()
+        };
         if shared_changed {
             self.index_shared();
             changes.changed = self.index_entry_routes();
@@ -165,6 +177,10 @@ impl LocalObjects {
         let place = (Arc::clone(file), *index);
         self.findings.remove(&place);
         self.shared.remove(&place);
+        self.selectors.set(located, false);
+        if hosts::is_shared(object) {
+            self.named.remove(located);
+        }
         self.naming_waypoints.remove(&place);
         if let Entry::Occupied(mut entries) = self.service_entries.entry(located.qualified_name()) {
             entries.get_mut().remove(&place);
@@ -223,10 +239,14 @@ impl LocalObjects {
         if rollouts::of(object).is_some() {
             self.rollouts.entry(located.namespace().into()).or_default().insert(place.clone(), Arc::clone(object));
         }
+        if hosts::is_shared(object) {
+            self.named.insert(&located);
+        }
+        self.selectors.set(&located, true);
         let index = match object.body {
             Body::Security(_) => Some(Arc::make_mut(self.policies.entry(located.namespace().into()).or_default())),
             Body::ServiceEntry(_) => Some(self.service_entries.entry(located.qualified_name()).or_default()),
-            _ => hosts::is_shared(object).then_some(&mut self.shared),
+            _ => (hosts::is_shared(object) && !hosts::is_read_by_name(object)).then_some(&mut self.shared),
         };
         if let Some(index) = index {
             index.insert(place.clone(), located);
@@ -256,7 +276,15 @@ impl LocalObjects {
         self.by_service.get(name).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the objects that are not for one service.
+    pub(crate) fn selectors(&self) -> &ServiceSelectors {
+        &self.selectors
+    }
+
+    pub(crate) fn named(&self) -> &NamedObjects {
+        &self.named
+    }
+
+    /// Returns the objects that are not for one service, except those of [`hosts::is_read_by_name`].
     pub(crate) fn shared(&self) -> impl Iterator<Item = &Located> {
         self.shared.values()
     }

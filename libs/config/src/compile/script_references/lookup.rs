@@ -35,7 +35,13 @@ pub(super) fn missing(
     search.found([Name::Route("default".into())]);
     search.0.retain(|name| !matches!(name, Name::Host(host, port) if is_service(services, host, *port)));
     for (_, resource) in resources.with_prefix("ingress/").chain(resources.with_prefix("sidecar/")) {
+        if search.0.is_empty() {
+            break;
+        }
         match &**resource {
+            Resource::IngressRoutes(object) if search.0.iter().any(|name| matches!(name, Name::Route(_))) => {
+                object.virtual_hosts.iter().flat_map(|host| &host.routes).for_each(|route| search.visit_route(route));
+            }
             Resource::Ingress(ingress) => search.visit_ingress(ingress),
             Resource::Sidecars(sidecars) => {
                 let listeners = sidecars.scopes.iter().flat_map(|scope| &scope.ingress);

@@ -192,7 +192,7 @@ pub(super) fn ingresses(statuses: &Statuses, own: &OwnGateways) -> Accounts {
     for gateway in own.iter() {
         accounts.insert((gateway.namespace.to_owned(), gateway.service_account.clone()));
     }
-    for (key, status) in statuses {
+    for (key, status) in statuses.with_prefix("Gateway/") {
         if let (Status::Gateway(gateway), Some(namespace)) = (status, key.split('/').nth(1)) {
             accounts.insert((namespace.to_owned(), gateway.deployment.name.clone()));
         }

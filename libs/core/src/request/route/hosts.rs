@@ -1,14 +1,20 @@
-//! Values by host name, with wildcards. A look-up costs the same however many hosts there are.
+//! Values by host name, with wildcards. A look-up costs the same however many hosts there are, and a changed clone shares
+//! most of its entries with the original.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::{borrow::Cow, collections::HashMap, sync::Arc};
+
+use crate::hash::{fnv1a, mix};
+
+/// The mean number of names in a shard from which the shards are divided.
+const MAX_SHARD: usize = 128;
 
 /// Values by `a.example`, `*.example` or `*`. A wildcard stands for one label or more.
 #[derive(Clone, Debug)]
 pub struct HostTable<T> {
-    exact: HashMap<String, T>,
+    exact: Shards<T>,
     /// By what follows the `*`.
-    wildcards: HashMap<String, T>,
-    /// The lengths of the keys of `wildcards`, longest first.
+    wildcards: Shards<T>,
+    /// The lengths that keys of `wildcards` have or had, longest first.
     lengths: Vec<usize>,
 }
 
@@ -24,11 +30,11 @@ impl<T> HostTable<T> {
     pub fn name_for(&self, host: &str) -> Option<String> {
         let found = self.get(host)?;
         let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
-        if self.exact.contains_key(&host) {
+        if self.exact.get(&host).is_some() {
             return Some(host);
         }
         let mut suffixes = self.lengths.iter().filter_map(|length| host.get(host.len().checked_sub(*length)?..));
-        let suffix = suffixes.find(|suffix| self.wildcards.get(*suffix).is_some_and(|own| std::ptr::eq(own, found)))?;
+        let suffix = suffixes.find(|suffix| self.wildcards.get(suffix).is_some_and(|own| std::ptr::eq(own, found)))?;
         Some(format!("*{suffix}"))
     }
 
@@ -38,7 +44,7 @@ impl<T> HostTable<T> {
         if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
             host.to_mut().make_ascii_lowercase();
         }
-        let exact = self.exact.get(&*host);
+        let exact = self.exact.get(&host);
         exact.into_iter().chain(self.lengths.iter().filter_map(move |length| {
             let (start, suffix) = host.split_at_checked(host.len().checked_sub(*length)?)?;
             let is_possible = suffix.is_empty() || !start.is_empty() && suffix.starts_with(['.', '-']);
@@ -47,26 +53,86 @@ impl<T> HostTable<T> {
     }
 }
 
+impl<T: Clone> HostTable<T> {
+    /// Sets or removes the value of a name.
+    pub fn set(&mut self, name: &str, value: Option<T>) {
+        let name = name.to_ascii_lowercase();
+        let Some(suffix) = name.strip_prefix('*') else { return self.exact.set(&name, value) };
+        if let Err(position) = self.lengths.binary_search_by(|length| suffix.len().cmp(length)) {
+            self.lengths.insert(position, suffix.len());
+        }
+        self.wildcards.set(suffix, value);
+    }
+}
+
 impl<T> Default for HostTable<T> {
     fn default() -> Self {
-        Self { exact: HashMap::new(), wildcards: HashMap::new(), lengths: vec![] }
+        Self { exact: Shards::of(HashMap::new()), wildcards: Shards::of(HashMap::new()), lengths: vec![] }
     }
 }
 
 impl<T> FromIterator<(String, T)> for HostTable<T> {
     /// Of equal names, the first one counts.
     fn from_iter<I: IntoIterator<Item = (String, T)>>(hosts: I) -> Self {
-        let mut table = Self::default();
+        let mut exact = HashMap::<Arc<str>, T>::new();
+        let mut wildcards = HashMap::<Arc<str>, T>::new();
         for (mut host, value) in hosts {
             host.make_ascii_lowercase();
             match host.strip_prefix('*') {
-                Some(suffix) => table.wildcards.entry(suffix.to_owned()).or_insert(value),
-                None => table.exact.entry(host).or_insert(value),
+                Some(suffix) => wildcards.entry(suffix.into()).or_insert(value),
+                None => exact.entry(host.into()).or_insert(value),
             };
         }
-        table.lengths = table.wildcards.keys().map(String::len).collect();
-        table.lengths.sort_unstable_by(|a, b| b.cmp(a));
-        table.lengths.dedup();
-        table
+        let mut lengths: Vec<_> = wildcards.keys().map(|suffix| suffix.len()).collect();
+        lengths.sort_unstable_by(|a, b| b.cmp(a));
+        lengths.dedup();
+        Self { exact: Shards::of(exact), wildcards: Shards::of(wildcards), lengths }
+    }
+}
+
+/// A hash map in parts, of which a change copies one.
+#[derive(Clone, Debug)]
+struct Shards<T> {
+    shards: Vec<Arc<HashMap<Arc<str>, T>>>,
+    len: usize,
+}
+
+impl<T> Shards<T> {
+    fn of(all: HashMap<Arc<str>, T>) -> Self {
+        Self { len: all.len(), shards: if all.is_empty() { vec![] } else { vec![Arc::new(all)] } }
+    }
+
+    fn get(&self, name: &str) -> Option<&T> {
+        self.shards.get(self.position(name))?.get(name)
+    }
+
+    fn position(&self, name: &str) -> usize {
+        match self.shards.len() {
+            0 | 1 => 0,
+            count => (mix(fnv1a(name.bytes())) % count as u64) as usize,
+        }
+    }
+}
+
+impl<T: Clone> Shards<T> {
+    fn set(&mut self, name: &str, value: Option<T>) {
+        if self.len >= self.shards.len() * MAX_SHARD {
+            self.divide();
+        }
+        let position = self.position(name);
+        let Some(shard) = self.shards.get_mut(position).map(Arc::make_mut) else { return };
+        match value {
+            Some(value) => self.len += usize::from(shard.insert(name.into(), value).is_none()),
+            None => self.len -= usize::from(shard.remove(name).is_some()),
+        }
+    }
+
+    fn divide(&mut self) {
+        let count = 2 * self.len / MAX_SHARD + 1;
+        let empty = Self { shards: (0..count).map(|_| Arc::default()).collect(), len: 0 };
+        let old = std::mem::replace(self, empty);
+        for (name, value) in old.shards.iter().flat_map(|shard| shard.iter()) {
+            self.set(name, Some(value.clone()));
+        }
     }
 }

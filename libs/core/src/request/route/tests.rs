@@ -157,3 +157,17 @@ proptest! {
         prop_assert!(is_sampled(100.0, random) && !is_sampled(0.0, random));
     }
 }
+
+#[test]
+fn a_table_of_hosts_grows_and_shrinks_without_changing_its_clones() {
+    let mut hosts = HostTable::default();
+    hosts.set("*", Some(0));
+    hosts.set("*.Test", Some(1));
+    for number in 2..1000 {
+        hosts.set(&format!("{number}.test"), Some(number));
+    }
+    let before = hosts.clone();
+    hosts.set("7.test", None);
+    assert!((2..1000).all(|number| before.get(&format!("{number}.test")) == Some(&number)));
+    assert_eq!(Vec::from_iter(hosts.matching("7.test")), [&1, &0]);
+}

@@ -3,9 +3,13 @@
 
 use std::sync::Arc;
 
+use isthmus_core::hash::{fnv1a, mix};
 use isthmus_wire::buckets;
 
 use crate::feed::Body;
+
+/// The buckets for the scoped resources, of which an ingress has some for each host.
+const SCOPED_BUCKETS: usize = 256;
 
 /// A resource as control encoded it, and its version. Versions are comparable within one run of control.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,13 +21,14 @@ pub(in crate::feed) struct Entry {
 /// Resources by key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::feed) struct Entries {
-    /// Each is in the order of its keys. The last one has the keys that control puts in no bucket.
+    /// Each is in the order of its keys. After control's buckets comes one for the keys that it puts in none,
+    /// and then come those for the scoped keys.
     buckets: Vec<Arc<Vec<Entry>>>,
 }
 
 impl Default for Entries {
     fn default() -> Self {
-        Self { buckets: vec![Arc::default(); buckets::COUNT + 1] }
+        Self { buckets: vec![Arc::default(); buckets::COUNT + 1 + SCOPED_BUCKETS] }
     }
 }
 
@@ -79,7 +84,11 @@ impl Entries {
 }
 
 fn bucket_of(key: &str) -> usize {
-    buckets::bucket_of(key).unwrap_or(buckets::COUNT)
+    match buckets::bucket_of(key) {
+        Some(bucket) => bucket,
+        None if buckets::is_scoped(key) => buckets::COUNT + 1 + mix(fnv1a(key.bytes())) as usize % SCOPED_BUCKETS,
+        None => buckets::COUNT,
+    }
 }
 
 fn search(bucket: &[Entry], key: &str) -> Result<usize, usize> {

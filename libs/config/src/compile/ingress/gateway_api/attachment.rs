@@ -1,69 +1,56 @@
-//! Attaches routes to their parents, and reports the status for each parent.
+//! Attaches a route to its parents, and reports the status for each parent.
 
-use std::{
-    cell::LazyCell,
-    collections::{BTreeMap, BTreeSet},
-    rc::Rc,
+use std::{cell::LazyCell, collections::BTreeMap};
+
+use isthmus_core::{
+    json_size::json_size,
+    model::{
+        StreamMatch, StreamRoute,
+        ingress::{Api, AttachedHost, Ingress, IngressRoutes, MAX_ROUTE_BYTES},
+    },
 };
 
 use super::{
     backends::{OfGateway, OfMesh},
-    gateway::Gateway,
-    mesh, waypoint,
+    gateway::{is_of_mesh, namespace_of_proxies},
+    listener, mesh, waypoint,
 };
 use crate::{
     compile::{
+        attachments::Attachment,
         finding::Kind,
         gateway_api::{
-            backend_tls::Callers,
-            catalog::Catalog,
+            catalog::{Catalog, precedence},
             problem::{Problem, Report, accepted, describe, resolved_refs},
             route::{Route, Source},
             status::{Condition, Parents, Status},
         },
-        inputs::located::Located,
+        inputs::{located::Located, named::ObjectId},
         shared_sources::SharedSources,
     },
-    resource::gateway_api::{GROUP, reference::ParentRef},
+    resource::{
+        gateway_api::{gateway::GatewaySpec, reference::ParentRef},
+        istio::waypoint::CLASS as WAYPOINT_CLASS,
+    },
 };
 
-pub(super) struct Attachments<'a> {
-    sources: &'a SharedSources<'a>,
-    catalog: &'a Catalog<'a>,
-    /// By namespace and name; `None` for those of other controllers.
-    gateways: BTreeMap<(&'a str, &'a str), Option<Gateway<'a>>>,
-    /// By namespace and name.
-    waypoints: BTreeSet<(&'a str, &'a str)>,
-    pub(super) callers: Callers,
-}
+/// The hosts of a route at the listeners of one Gateway, by the `id` of their servers.
+type Listeners = BTreeMap<u64, Vec<String>>;
 
-impl<'a> Attachments<'a> {
-    pub(super) fn new(sources: &'a SharedSources<'a>, catalog: &'a Catalog<'a>) -> Self {
-        Self { sources, catalog, gateways: BTreeMap::new(), waypoints: BTreeSet::new(), callers: Callers::new() }
-    }
-
-    pub(super) fn add_gateway(&mut self, located: &'a Located, gateway: Option<Gateway<'a>>) {
-        self.gateways.insert((located.namespace(), &located.object.metadata.name), gateway);
-    }
-
-    pub(super) fn add_waypoint(&mut self, located: &'a Located) {
-        self.waypoints.insert((located.namespace(), &located.object.metadata.name));
-    }
-
-    pub(super) fn into_gateways(self) -> impl Iterator<Item = Gateway<'a>> {
-        self.gateways.into_values().flatten()
-    }
-
-    /// Routes must be added in the order of precedence, after all Gateways.
-    pub(super) fn add_route(&mut self, source: Source<'a>, report: &mut Report) {
-        let (sources, catalog, located) = (self.sources, self.catalog, source.located);
-        let for_gateways = LazyCell::new(|| Rc::new(source.translate(&OfGateway { sources, catalog })));
-        let for_mesh = LazyCell::new(|| source.translate(&OfMesh(sources)));
-        let mut parents = Parents::new();
-        for (index, parent) in source.spec.parent_refs.iter().enumerate() {
-            let field = format!("spec.parentRefs[{index}]");
-            let key = (parent.namespace.as_deref().unwrap_or(located.namespace()), parent.name.as_str());
-            if parent.is_gateway() && self.waypoints.contains(&key) {
+/// Returns what a route adds to each of its Gateways.
+pub(super) fn attach(sources: &SharedSources<'_>, source: Source<'_>, report: &mut Report) -> Vec<Attachment> {
+    let catalog = &Catalog::new(&sources.reader);
+    let located = source.located;
+    let for_gateways = LazyCell::new(|| source.translate(&OfGateway { sources, catalog }));
+    let for_mesh = LazyCell::new(|| source.translate(&OfMesh(sources)));
+    let mut parents = Parents::new();
+    let mut by_gateway = BTreeMap::<ObjectId, Listeners>::new();
+    for (index, parent) in source.spec.parent_refs.iter().enumerate() {
+        let field = format!("spec.parentRefs[{index}]");
+        let namespace = parent.namespace.as_deref().unwrap_or(located.namespace());
+        let gateway = if parent.is_gateway() { catalog.gateway(namespace, &parent.name) } else { None };
+        let (route, result) = match gateway {
+            Some((_, spec)) if spec.gateway_class_name == WAYPOINT_CLASS => {
                 let problem = waypoint::as_parent(&field);
                 report.add(located, [&problem]);
                 if waypoint::is_served(catalog) {
@@ -71,39 +58,39 @@ impl<'a> Attachments<'a> {
                 }
                 continue;
             }
-            let (route, result) = match self.gateways.get_mut(&key).filter(|_| parent.is_gateway()) {
-                Some(Some(gateway)) => {
-                    (&**for_gateways, attach(gateway, source, &for_gateways, parent, catalog, &field))
-                }
-                Some(None) => continue,
-                None if parent.is_service() || parent.service_entry(key.0).is_some() => (
-                    &*for_mesh,
-                    check_rules(&for_mesh).and_then(|()| mesh::check_parent(sources, located, parent, &field)),
-                ),
-                None => {
-                    report.add(located, [&unknown_parent(parent, key.0, &field)]);
-                    continue;
-                }
-            };
-            for service in route.services().filter(|_| parent.is_gateway() && result.is_ok()) {
-                self.callers.entry(service.clone()).or_default().insert(ParentRef::new(GROUP, "Gateway", key.0, key.1));
+            Some((gateway, spec)) if is_of_mesh(spec, catalog) => {
+                let known = by_gateway.entry(ObjectId::of(gateway)).or_default();
+                let result = check_rules(&for_gateways)
+                    .and_then(|()| select_listeners(gateway, spec, source, parent, catalog, &field))
+                    .and_then(|listeners| add_listeners(known, listeners, &for_gateways, &field));
+                (&*for_gateways, result)
             }
-            if let (Some(Some(gateway)), true) = (self.gateways.get(&key), parent.is_gateway() && result.is_ok()) {
-                let namespace = gateway.proxies().pods.namespace;
-                for reason in route.services().filter_map(|service| sources.why_hidden(service, &namespace)) {
-                    report.add(located, [&Problem::new(Kind::NoService, "BackendNotFound", &field, reason)]);
-                }
+            Some(_) => continue,
+            None if parent.is_service() || parent.service_entry(namespace).is_some() => {
+                (&*for_mesh, check_rules(&for_mesh).and_then(|()| mesh::check_parent(sources, located, parent, &field)))
             }
-            // The routes of a service report missing backends themselves.
-            let unresolved = route.unresolved.iter().filter(|one| parent.is_gateway() || one.kind == Kind::Invalid);
-            report.add(located, unresolved.chain(&route.dropped).chain(&route.warnings).chain(result.as_ref().err()));
-            parents.insert(parent.clone(), conditions(route, result.err()));
+            None => {
+                report.add(located, [&unknown_parent(parent, namespace, &field)]);
+                continue;
+            }
+        };
+        if let Some((gateway, spec)) = gateway.filter(|_| result.is_ok()) {
+            let namespace = namespace_of_proxies(sources, gateway, spec);
+            for reason in route.services().filter_map(|service| sources.why_hidden(service, &namespace)) {
+                report.add(located, [&Problem::new(Kind::NoService, "BackendNotFound", &field, reason)]);
+            }
         }
-        if source.spec.use_default_gateways.as_deref() == Some("All") {
-            report.add(located, [&Problem::unsupported("spec.useDefaultGateways", "name the Gateways in parentRefs")]);
-        }
-        report.set_status(located, Status::Attached(parents));
+        // The routes of a service report missing backends themselves.
+        let unresolved = route.unresolved.iter().filter(|one| parent.is_gateway() || one.kind == Kind::Invalid);
+        report.add(located, unresolved.chain(&route.dropped).chain(&route.warnings).chain(result.as_ref().err()));
+        parents.insert(parent.clone(), conditions(route, result.err()));
     }
+    if source.spec.use_default_gateways.as_deref() == Some("All") {
+        report.add(located, [&Problem::unsupported("spec.useDefaultGateways", "name the Gateways in parentRefs")]);
+    }
+    report.set_status(located, Status::Attached(parents));
+    by_gateway.retain(|_, listeners| !listeners.is_empty());
+    by_gateway.into_iter().map(|(gateway, listeners)| attachment(gateway, listeners, source, &for_gateways)).collect()
 }
 
 fn unknown_parent(parent: &ParentRef, namespace: &str, field: &str) -> Problem {
@@ -122,34 +109,79 @@ fn check_rules(route: &Route) -> Result<(), Problem> {
     route.dropped.first().filter(|_| route.http.is_empty()).cloned().map_or(Ok(()), Err)
 }
 
-fn attach(
-    gateway: &mut Gateway<'_>,
+/// Returns the listeners of a Gateway that accept a route for one of its parents.
+fn select_listeners(
+    gateway: &Located,
+    spec: &GatewaySpec,
     source: Source<'_>,
-    route: &Rc<Route>,
     parent: &ParentRef,
     catalog: &Catalog<'_>,
     field: &str,
-) -> Result<(), Problem> {
-    check_rules(route)?;
-    let name = gateway.located.describe();
+) -> Result<Listeners, Problem> {
+    let name = gateway.describe();
     let fail = |reason, what: &str| Err(Problem::invalid(reason, field, format!("no listener of {name} {what}")));
-    let mut listeners: Vec<_> =
-        gateway.listeners.iter_mut().filter(|one| parent.selects(&one.spec.name, one.spec.port)).collect();
+    let mut listeners: Vec<_> = spec.listeners.iter().filter(|one| parent.selects(&one.name, one.port)).collect();
     if listeners.is_empty() {
         return fail("NoMatchingParent", "has this sectionName and port; correct or remove them");
     }
-    listeners.retain(|listener| listener.allows(source, catalog));
+    listeners.retain(|one| listener::allows(gateway, one, source, catalog));
     if listeners.is_empty() {
         return fail(
             "NotAllowedByListeners",
             "allows this kind from this namespace; see its protocol and allowedRoutes",
         );
     }
-    listeners.retain_mut(|listener| listener.attach(route, &source.spec.hostnames));
-    if listeners.is_empty() {
+    let with_hosts = listeners
+        .into_iter()
+        .map(|one| (listener::server_id(one), listener::common_hosts(one, &source.spec.hostnames)));
+    let accepting: Listeners = with_hosts.filter(|(_, hosts)| !hosts.is_empty()).collect();
+    if accepting.is_empty() {
         return fail("NoMatchingListenerHostname", "serves one of spec.hostnames; see its hostname");
     }
+    Ok(accepting)
+}
+
+/// Adds listeners to those that accept a route, unless its resource would not fit into a message then.
+fn add_listeners(known: &mut Listeners, mut new: Listeners, route: &Route, field: &str) -> Result<(), Problem> {
+    // Two parents of a route may select one listener.
+    new.extend(known.clone());
+    let bytes: usize = route.http.iter().map(|rule| json_size(&rule.route)).sum();
+    if bytes.saturating_mul(new.len()).saturating_add(json_size(&new)) > MAX_ROUTE_BYTES {
+        let message = "its rules for all listeners have more than 14 MiB; divide it, or name a listener in sectionName";
+        return Err(Problem::invalid("UnsupportedValue", field, message));
+    }
+    *known = new;
     Ok(())
+}
+
+fn attachment(gateway: ObjectId, listeners: Listeners, source: Source<'_>, route: &Route) -> Attachment {
+    let (created_ms, name) = precedence(source.located);
+    let mut http = IngressRoutes {
+        gateway: Ingress::key_of(Api::GatewayApi, &gateway.namespace, &gateway.name),
+        object: format!("{}/{name}", source.kind.as_str()),
+        created_ms: created_ms.unwrap_or_default(),
+        tie_breaker: name,
+        virtual_hosts: vec![],
+    };
+    let servers = listeners.keys().copied().collect();
+    let mut streams = vec![];
+    for (server, hosts) in listeners {
+        if let Some((stream, _)) = &route.stream {
+            for host in hosts {
+                let has_name = host != "*";
+                let condition = has_name.then(|| StreamMatch { sni_hosts: vec![host], ..StreamMatch::default() });
+                streams.push((server, StreamRoute { matches: Vec::from_iter(condition), ..stream.clone() }));
+            }
+        } else if !source.kind.is_stream() {
+            let routes = route.http.iter().map(|rule| rule.route.clone()).collect();
+            let ranks = route.http.iter().map(|rule| rule.rank.numbers()).collect();
+            http.virtual_hosts.push(AttachedHost { server, hosts, routes, ranks });
+        }
+    }
+    let mut attachment = Attachment::new(gateway, http, streams);
+    attachment.servers = servers;
+    attachment.services = route.services().cloned().collect();
+    attachment
 }
 
 fn conditions(route: &Route, rejection: Option<Problem>) -> Vec<Condition> {

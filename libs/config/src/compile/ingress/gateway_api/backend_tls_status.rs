@@ -6,17 +6,22 @@ use isthmus_core::name::ServiceName;
 
 use crate::{
     compile::{
+        attachments::Attachments,
         finding::Kind,
         gateway_api::{
-            backend_tls::{Callers, client_tls, winner},
+            backend_tls::{client_tls, winner},
             catalog::service_ports,
             problem::{Problem, Report, accepted, resolved_refs},
             status::{Parents, Status},
         },
-        inputs::{attached::targets, located::Located},
+        inputs::{attached::targets, dependencies::Dependency, located::Located},
         shared_sources::SharedSources,
     },
-    resource::gateway_api::backend_tls::{PolicySpec, Validation},
+    resource::gateway_api::{
+        GROUP,
+        backend_tls::{PolicySpec, Validation},
+        reference::ParentRef,
+    },
 };
 
 /// Reports the status of a policy for each Gateway that sends to one of its services.
@@ -24,9 +29,12 @@ pub(crate) fn report(
     located: &Located,
     spec: &PolicySpec,
     sources: &SharedSources<'_>,
-    callers: &Callers,
+    attachments: &Attachments,
     report: &mut Report,
 ) {
+    for kind in ["Secret", "ConfigMap"] {
+        sources.reader.note(Dependency::Kind(kind, located.namespace().into()));
+    }
     let (_, unresolved) = client_tls((located, spec), sources.objects);
     let invalid = check_roots(&spec.validation, unresolved.len());
     let warnings = warnings(located, spec);
@@ -35,9 +43,10 @@ pub(crate) fn report(
     for (service, port) in targets(spec, located.namespace()) {
         let problem = check_target(located, &service, port, sources);
         report.add(located, &problem);
-        for gateway in callers.get(&service).into_iter().flatten() {
+        sources.reader.note(Dependency::Callers(service.clone()));
+        for gateway in attachments.callers(&service) {
             by_gateway
-                .entry(gateway.clone())
+                .entry(ParentRef::new(GROUP, "Gateway", &gateway.namespace, &gateway.name))
                 .or_insert_with(|| Vec::from_iter(invalid.clone()))
                 .extend(problem.clone());
         }

@@ -8,12 +8,13 @@ use isthmus_core::{
 };
 
 use super::{
-    listener::{Listener, programmed},
+    listener::{Listener, programmed, server_id},
     parameters,
     proxies::Proxies,
 };
 use crate::{
     compile::{
+        attachments::Attachments,
         finding::Kind,
         gateway_api::{
             catalog::Catalog,
@@ -22,7 +23,7 @@ use crate::{
                 ACCEPTED, CLASS, CONTROLLER, Condition, Deployment, GatewayStatus, INSECURE_FRONTEND, Patches, Status,
             },
         },
-        inputs::located::Located,
+        inputs::{located::Located, named::ObjectId},
         shared_sources::SharedSources,
     },
     resource::{
@@ -56,6 +57,21 @@ pub(super) fn report_class(located: &Located, class: &ClassSpec, report: &mut Re
     }
 }
 
+/// Returns false for a Gateway of another controller.
+pub(super) fn is_of_mesh(spec: &GatewaySpec, catalog: &Catalog<'_>) -> bool {
+    let name = spec.gateway_class_name.as_str();
+    catalog.class(name).map_or(DEFAULT_CLASSES.contains(&name), |class| class.controller_name == CONTROLLER)
+}
+
+/// Returns the namespace of [`Gateway::proxies`]. It reads no certificate, so that a renewal compiles no route again.
+pub(super) fn namespace_of_proxies(sources: &SharedSources<'_>, located: &Located, spec: &GatewaySpec) -> String {
+    match Proxies::manual(sources, located, spec) {
+        Some(Ok((_, proxies))) => proxies.pods.namespace,
+        _ if located.is_from_api_server() => located.namespace().to_owned(),
+        _ => Proxies::of_cluster().pods.namespace,
+    }
+}
+
 fn parameters_problem(field: &str) -> Problem {
     let message =
         format!("a class cannot have a parametersRef; give a ConfigMap in {SYSTEM_NAMESPACE} the label {CLASS_LABEL}");
@@ -67,11 +83,12 @@ impl<'a> Gateway<'a> {
     pub(super) fn new(
         located: &'a Located,
         spec: &'a GatewaySpec,
-        (sources, catalog): (&SharedSources<'_>, &Catalog<'_>),
+        sources: &SharedSources<'_>,
+        catalog: &Catalog<'_>,
         report: &mut Report,
     ) -> Option<Self> {
         let (name, field) = (spec.gateway_class_name.as_str(), "spec.gatewayClassName");
-        let of_class = match catalog.classes.get(name) {
+        let of_class = match catalog.class(name) {
             // The class outlives Istio, and then nobody serves its Gateways.
             Some(class) if class.controller_name.starts_with("istio.io/") => {
                 let message = format!(
@@ -152,7 +169,7 @@ impl<'a> Gateway<'a> {
         }
     }
 
-    pub(super) fn report(&self, report: &mut Report) {
+    pub(super) fn report(&self, attachments: &Attachments, report: &mut Report) {
         let warnings = self.warnings();
         let of_listeners = self.listeners.iter().flat_map(|one| [&one.rejections, &one.unresolved, &one.warnings]);
         report.add(self.located, of_listeners.flatten().chain(self.error()).chain(&warnings));
@@ -162,7 +179,11 @@ impl<'a> Gateway<'a> {
             let message = "clients without a valid certificate are served";
             conditions.push(Condition::new(INSECURE_FRONTEND, true, "ConfigurationChanged", message));
         }
-        let listeners = self.listeners.iter().map(|listener| listener.status(self.rejection.is_none())).collect();
+        let id = ObjectId::of(self.located);
+        let status_of = |listener: &Listener<'_>| {
+            listener.status(self.rejection.is_none(), attachments.count(&id, server_id(listener.spec)))
+        };
+        let listeners = self.listeners.iter().map(status_of).collect();
         let status = GatewayStatus { conditions, listeners, deployment: self.deployment() };
         report.set_status(self.located, Status::Gateway(status.into()));
     }

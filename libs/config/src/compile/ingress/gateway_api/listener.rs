@@ -1,15 +1,15 @@
-//! Checks a listener of a Gateway, loads its certificates, and collects the routes that attach to it.
+//! Checks a listener of a Gateway, loads its certificates, and decides which routes may attach to it.
 
-use std::{collections::BTreeSet, rc::Rc};
+use std::collections::BTreeSet;
 
-use isthmus_core::model::credential::Pem;
+use isthmus_core::{hash::fnv1a, model::credential::Pem};
 
 use crate::{
     compile::{
         gateway_api::{
             catalog::{self, Catalog},
             problem::{Problem, accepted, describe, resolved_refs},
-            route::{Route, Source},
+            route::Source,
             status::{Condition, ListenerStatus, PROGRAMMED},
         },
         inputs::located::Located,
@@ -34,8 +34,6 @@ pub(super) struct Listener<'a> {
     pub(super) certificates: Vec<Pem>,
     /// The roots for client certificates.
     pub(super) client_roots: String,
-    /// The attached routes in the order of precedence, with their hosts here.
-    pub(super) routes: Vec<(Rc<Route>, BTreeSet<Hostname>)>,
     conflict: Option<Problem>,
     pub(super) rejections: Vec<Problem>,
     pub(super) unresolved: Vec<Problem>,
@@ -67,7 +65,6 @@ impl<'a> Listener<'a> {
             kinds: kinds_for(&spec.protocol).to_vec(),
             certificates: vec![],
             client_roots: String::new(),
-            routes: vec![],
             rejections: check_port(spec, path).into_iter().chain(conflict.clone()).collect(),
             conflict,
             unresolved: vec![],
@@ -177,8 +174,7 @@ impl<'a> Listener<'a> {
 
     fn restrict_kinds(&mut self, path: &str) {
         let listed = &self.spec.allowed_routes.kinds;
-        let is = |one: &gateway::GroupKind, kind: &RouteKind| one.group == GROUP && one.kind == kind.as_str();
-        for one in listed.iter().filter(|one| !self.kinds.iter().any(|kind| is(one, kind))) {
+        for one in listed.iter().filter(|one| !self.kinds.iter().any(|kind| names_kind(one, *kind))) {
             let message = format!("{} cannot attach to a listener for {}; remove it", one.kind, self.spec.protocol);
             self.unresolved.push(Problem::invalid(
                 "InvalidRouteKinds",
@@ -186,39 +182,10 @@ impl<'a> Listener<'a> {
                 message,
             ));
         }
-        self.kinds.retain(|kind| listed.is_empty() || listed.iter().any(|one| is(one, kind)));
+        self.kinds.retain(|kind| allows_kind(self.spec, *kind));
     }
 
-    /// Returns true if it allows the kind and the namespace of a route.
-    pub(super) fn allows(&self, route: Source<'_>, catalog: &Catalog<'_>) -> bool {
-        let (allowed, namespace) = (&self.spec.allowed_routes.namespaces, route.located.namespace());
-        let allows_namespace = match allowed.from.unwrap_or(FromNamespaces::Same) {
-            FromNamespaces::All => true,
-            FromNamespaces::None => false,
-            FromNamespaces::Same => namespace == self.gateway.namespace(),
-            FromNamespaces::Selector => {
-                allowed.selector.as_ref().is_some_and(|selector| selector.selects(&catalog.namespace_labels(namespace)))
-            }
-        };
-        allows_namespace && self.kinds.contains(&route.kind)
-    }
-
-    /// Attaches a route for the hosts that both have. Returns false if there are none.
-    pub(super) fn attach(&mut self, route: &Rc<Route>, hostnames: &[Hostname]) -> bool {
-        let own = &self.spec.hostname;
-        let shared = hostnames.iter().filter_map(|host| own.intersection(host));
-        let hosts: BTreeSet<_> = shared.chain(hostnames.is_empty().then_some(own)).cloned().collect();
-        if hosts.is_empty() {
-            return false;
-        }
-        // Two parents of a route may select one listener.
-        if !self.routes.last().is_some_and(|(last, _)| Rc::ptr_eq(last, route)) {
-            self.routes.push((Rc::clone(route), hosts));
-        }
-        true
-    }
-
-    pub(super) fn status(&self, is_gateway_valid: bool) -> ListenerStatus {
+    pub(super) fn status(&self, is_gateway_valid: bool, attached_routes: usize) -> ListenerStatus {
         let conflicted = match &self.conflict {
             Some(conflict) => Condition::new("Conflicted", true, conflict.reason, describe(self.conflict.as_slice())),
             None => Condition::new("Conflicted", false, "NoConflicts", "it is distinct from the other listeners"),
@@ -226,7 +193,7 @@ impl<'a> Listener<'a> {
         ListenerStatus {
             name: self.spec.name.clone(),
             supported_kinds: self.kinds.clone(),
-            attached_routes: self.routes.len(),
+            attached_routes,
             conditions: vec![
                 accepted(&self.rejections, &self.warnings),
                 resolved_refs(&self.unresolved),
@@ -235,6 +202,43 @@ impl<'a> Listener<'a> {
             ],
         }
     }
+}
+
+/// Returns the number by which routes refer to the server of a listener.
+pub(super) fn server_id(spec: &gateway::Listener) -> u64 {
+    fnv1a(format!("{} {} {} {}", spec.name, spec.protocol, spec.port, spec.hostname.as_str()).into_bytes())
+}
+
+/// Returns true if a listener of a Gateway allows the kind and the namespace of a route.
+pub(super) fn allows(gateway: &Located, spec: &gateway::Listener, route: Source<'_>, catalog: &Catalog<'_>) -> bool {
+    let allowed = &spec.allowed_routes.namespaces;
+    let namespace = route.located.namespace();
+    let allows_namespace = match allowed.from.unwrap_or(FromNamespaces::Same) {
+        FromNamespaces::All => true,
+        FromNamespaces::None => false,
+        FromNamespaces::Same => namespace == gateway.namespace(),
+        FromNamespaces::Selector => {
+            allowed.selector.as_ref().is_some_and(|selector| selector.selects(&catalog.namespace_labels(namespace)))
+        }
+    };
+    allows_namespace && allows_kind(spec, route.kind)
+}
+
+fn allows_kind(spec: &gateway::Listener, kind: RouteKind) -> bool {
+    let listed = &spec.allowed_routes.kinds;
+    kinds_for(&spec.protocol).contains(&kind) && (listed.is_empty() || listed.iter().any(|one| names_kind(one, kind)))
+}
+
+fn names_kind(listed: &gateway::GroupKind, kind: RouteKind) -> bool {
+    listed.group == GROUP && listed.kind == kind.as_str()
+}
+
+/// Returns the hosts that both a listener and a route have.
+pub(super) fn common_hosts(spec: &gateway::Listener, hostnames: &[Hostname]) -> Vec<String> {
+    let own = &spec.hostname;
+    let shared = hostnames.iter().filter_map(|host| own.intersection(host));
+    let hosts: BTreeSet<_> = shared.chain(hostnames.is_empty().then_some(own)).collect();
+    hosts.into_iter().map(|host| host.as_str().to_owned()).collect()
 }
 
 pub(super) fn programmed(is_served: bool) -> Condition {

@@ -1,22 +1,33 @@
 //! Builds what the proxies of a Gateway get: a server for each valid listener, and its certificates.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 use isthmus_core::model::{
-    Resource, StreamMatch, StreamRoute,
+    Resource,
     credential::{Credential, Pem},
-    ingress::{
-        Api, ClientValidation, CredentialSource, Ingress, Server, ServerRoutes, ServerTls, Termination, VirtualHost,
-    },
+    ingress::{Api, ClientValidation, CredentialSource, Ingress, Server, ServerRoutes, ServerTls, Termination},
 };
 
-use super::{gateway::Gateway, listener::Listener, proxies::Proxies};
+use super::{
+    gateway::Gateway,
+    listener::{Listener, server_id},
+    proxies::Proxies,
+};
 use crate::{
-    compile::gateway_api::route::by_rank,
-    resource::gateway_api::{Hostname, gateway::ValidationMode},
+    compile::{
+        attachments::Attachments,
+        finding::Finding,
+        inputs::named::{NamedObjects, ObjectId},
+    },
+    resource::gateway_api::gateway::ValidationMode,
 };
 
-pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
+pub(super) fn resources(
+    gateway: &Gateway<'_>,
+    attachments: &Attachments,
+    objects: &NamedObjects,
+    findings: &mut Vec<Finding>,
+) -> Vec<Resource> {
     let (metadata, Proxies { pods, accounts }) = (&gateway.located.object.metadata, gateway.proxies());
     let mut resources = vec![];
     let mut add_credential = |name: String, pem: Pem| {
@@ -28,10 +39,15 @@ pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
         CredentialSource::Feed(name)
     };
     let servers = gateway.served_listeners().map(|listener| Server {
+        id: server_id(listener.spec),
         port: listener.spec.port,
         hosts: vec![listener.spec.hostname.as_str().into()],
         tls: tls(gateway, listener, &mut add_credential),
-        routes: if listener.spec.protocol.starts_with("HTTP") { virtual_hosts(listener) } else { streams(listener) },
+        routes: if listener.spec.protocol.starts_with("HTTP") {
+            ServerRoutes::Http(vec![])
+        } else {
+            ServerRoutes::Stream(vec![])
+        },
         ..Server::default()
     });
     let ingress = Ingress {
@@ -44,6 +60,8 @@ pub(super) fn resources(gateway: &Gateway<'_>) -> Vec<Resource> {
         servers: servers.collect(),
         services: Vec::from_iter((!pods.ports.is_empty()).then_some(pods)),
     };
+    let mut ingress = attachments.complete(&ObjectId::of(gateway.located), ingress, objects, findings);
+    ingress.servers.iter_mut().for_each(sort_streams);
     resources.push(Resource::Ingress(ingress.into()));
     resources
 }
@@ -72,29 +90,11 @@ fn tls(
     ServerTls::Terminate(Termination { certificates, clients, ..Termination::default() }.into())
 }
 
-fn virtual_hosts(listener: &Listener<'_>) -> ServerRoutes {
-    let mut by_host = BTreeMap::<&Hostname, Vec<_>>::new();
-    for (route, hosts) in &listener.routes {
-        hosts.iter().for_each(|host| by_host.entry(host).or_default().extend(route.http.iter().cloned()));
-    }
-    let hosts = by_host.into_iter().map(|(host, rules)| VirtualHost {
-        hosts: vec![host.as_str().into()],
-        routes: by_rank(rules).map(|rule| rule.route).collect(),
-    });
-    ServerRoutes::Http(hosts.collect())
-}
-
 /// Whole names come before wildcards, and longer wildcards before shorter ones.
-fn streams(listener: &Listener<'_>) -> ServerRoutes {
-    let mut routes = vec![];
-    for (route, hosts) in &listener.routes {
-        let Some((stream, _)) = &route.stream else { continue };
-        routes.extend(hosts.iter().map(|host| (host.as_str(), stream)));
-    }
-    routes.sort_by_key(|(host, _)| (host.starts_with('*'), Reverse(host.len())));
-    let routes = routes.into_iter().map(|(host, stream)| {
-        let condition = (host != "*").then(|| StreamMatch { sni_hosts: vec![host.into()], ..StreamMatch::default() });
-        StreamRoute { matches: Vec::from_iter(condition), ..stream.clone() }
+fn sort_streams(server: &mut Server) {
+    let ServerRoutes::Stream(routes) = &mut server.routes else { return };
+    routes.sort_by_key(|route| {
+        let host = route.matches.first().and_then(|condition| condition.sni_hosts.first()).map_or("*", String::as_str);
+        (host.starts_with('*'), Reverse(host.len()))
     });
-    ServerRoutes::Stream(routes.collect())
 }

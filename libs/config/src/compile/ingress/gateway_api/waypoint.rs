@@ -20,7 +20,7 @@ const IN_PLACE: &str = "no proxy is deployed; the workloads that are bound to it
 
 /// Returns true if the mesh writes the status of waypoints, because no other controller has their class.
 pub(super) fn is_served(catalog: &Catalog<'_>) -> bool {
-    catalog.classes.get(CLASS).is_none_or(|class| class.controller_name == CONTROLLER)
+    catalog.class(CLASS).is_none_or(|class| class.controller_name == CONTROLLER)
 }
 
 pub(super) fn report(located: &Located, spec: &GatewaySpec, catalog: &Catalog<'_>, report: &mut Report) {

@@ -1,0 +1,64 @@
+//! Records what a compiler reads, so that it runs again only when that changes.
+
+use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
+
+use isthmus_core::name::ServiceName;
+
+use super::{
+    located::Located,
+    named::{NamedObjects, ObjectId},
+    service_selectors::SelectedLabel,
+};
+
+/// Something that a result depends on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Dependency {
+    /// All of `LocalObjects::shared`.
+    Shared,
+    /// An object, or its absence.
+    Object(ObjectId),
+    /// The objects of a kind in a namespace.
+    Kind(&'static str, Arc<str>),
+    Service(ServiceName),
+    /// The services of a namespace.
+    Services(Arc<str>),
+    /// The Services whose selector has a label.
+    Selectors(SelectedLabel),
+    /// Some workloads of a namespace.
+    Workloads(Arc<str>),
+    /// The Gateways whose routes lead to a service.
+    Callers(ServiceName),
+}
+
+/// Looks up objects, and notes each look-up.
+pub(crate) struct Reader<'a> {
+    objects: &'a NamedObjects,
+    read: RefCell<BTreeSet<Dependency>>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(objects: &'a NamedObjects) -> Self {
+        Self { objects, read: RefCell::default() }
+    }
+
+    pub(crate) fn get(&self, kind: &'static str, namespace: &str, name: &str) -> Option<&'a Located> {
+        let id = ObjectId::new(kind, namespace, name);
+        let found = self.objects.get(&id);
+        self.note(Dependency::Object(id));
+        found
+    }
+
+    pub(crate) fn of_kind(&self, kind: &'static str, namespace: &str) -> impl Iterator<Item = &'a Located> + use<'a> {
+        self.note(Dependency::Kind(kind, namespace.into()));
+        self.objects.of_kind(kind, namespace)
+    }
+
+    pub(crate) fn note(&self, dependency: Dependency) {
+        self.read.borrow_mut().insert(dependency);
+    }
+
+    /// Returns what was read since the last call.
+    pub(crate) fn take(&self) -> Box<[Dependency]> {
+        self.read.take().into_iter().collect()
+    }
+}

@@ -1,0 +1,171 @@
+//! Gateways with many routes: a change touches only its own objects, and the result is that of a new compilation.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use isthmus_config::compile::{Compilation, Resources};
+use isthmus_core::{
+    model::{
+        Resource,
+        ingress::{Ingress, IngressRoutes},
+    },
+    request::ingress::{Listener, ListenersBuilder, listeners},
+};
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use crate::compile::support::{Cluster, DETAILS, yaml};
+
+const HOSTS: [&str; 3] = ["a.test", "b.test", "*.test"];
+
+fn gateway(name: &str, port: u16, host: &str, secret: Option<&str>) -> String {
+    let protocol = if secret.is_some() { "HTTPS" } else { "HTTP" };
+    let tls = secret.map_or("null".into(), |name| format!("{{mode: SIMPLE, credentialName: {name}}}"));
+    let server = format!("{{port: {{number: {port}, protocol: {protocol}}}, hosts: ['{host}'], tls: {tls}}}");
+    let spec = format!("{{selector: {{istio: ingressgateway}}, servers: [{server}]}}");
+    let metadata = format!("{{name: {name}, namespace: bookinfo}}");
+    format!("{{apiVersion: networking.istio.io/v1, kind: Gateway, metadata: {metadata}, spec: {spec}}}")
+}
+
+fn api_gateway(port: u16) -> String {
+    let spec =
+        format!("spec: {{gatewayClassName: isthmus, listeners: [{{name: http, port: {port}, protocol: HTTP}}]}}");
+    yaml("ApiGateway bookinfo/api", "", &spec)
+}
+
+fn secret(name: &str) -> String {
+    let pem = |label| format!(r#""-----BEGIN {label}-----\nMAA=\n-----END {label}-----""#);
+    let data = format!("stringData: {{tls.crt: {}, tls.key: {}}}", pem("CERTIFICATE"), pem("PRIVATE KEY"));
+    yaml(&format!("Secret bookinfo/{name}"), "", &data)
+}
+
+fn virtual_service(name: &str, gateway: &str, host: &str, path: &str) -> String {
+    let rule = format!("{{match: [{{uri: {{prefix: {path}}}}}], route: [{{destination: {{host: details}}}}]}}");
+    let spec = format!("spec: {{hosts: ['{host}'], gateways: [{gateway}], http: [{rule}]}}");
+    yaml(&format!("VirtualService bookinfo/{name}"), "", &spec)
+}
+
+fn http_route(name: &str, host: &str, path: &str) -> String {
+    let rule = format!("{{matches: [{{path: {{value: {path}}}}}], backendRefs: [{{name: details, port: 9080}}]}}");
+    let spec = format!("spec: {{parentRefs: [{{name: api}}], hostnames: ['{host}'], rules: [{rule}]}}");
+    yaml(&format!("HTTPRoute bookinfo/{name}"), "", &spec)
+}
+
+/// Returns a cluster with the Gateways `edge` and `api`, and with the objects of some sites.
+fn cluster(sites: usize, site: impl Fn(&str) -> Vec<String>) -> Cluster {
+    let mut cluster = Cluster::new("east", &[DETAILS], &["a"]);
+    cluster.set_file("edge", &gateway("edge", 80, "*", None));
+    cluster.set_file("api", &api_gateway(81));
+    let objects: Vec<_> = (0..sites).flat_map(|number| site(&format!("site-{number}"))).collect();
+    cluster.set_file("sites", &objects.join("\n---\n"));
+    cluster
+}
+
+/// Adds a site in front of 40 others, and returns how many objects are compiled and how many resources change.
+fn cost_of_one_more(site: impl Fn(&str) -> Vec<String>) -> (usize, usize) {
+    let mut cluster = cluster(40, &site);
+    let first = cluster.compile_next(Compilation::default());
+    let before = first.compiled.resources.clone();
+    cluster.prepend("sites", &site("new").join("\n---\n"));
+    let next = cluster.compile_next(first);
+    assert_eq!(next.compiled, cluster.compile());
+    (next.compiled_objects, next.compiled.resources.changes_since(&before, Arc::ptr_eq).count())
+}
+
+#[test]
+fn one_more_host_compiles_and_changes_only_what_is_its_own() {
+    assert_eq!(cost_of_one_more(|name| vec![virtual_service(name, "edge", &format!("{name}.test"), "/")]), (1, 1));
+    let with_status_of_gateway = cost_of_one_more(|name| vec![http_route(name, &format!("{name}.test"), "/")]);
+    assert_eq!(with_status_of_gateway, (2, 1));
+    let with_own_gateway = cost_of_one_more(|name| {
+        let host = format!("{name}.test");
+        vec![secret(name), gateway(name, 443, &host, Some(name)), virtual_service(name, name, &host, "/")]
+    });
+    assert_eq!(with_own_gateway, (2, 2));
+    let (with_own_service, _) = cost_of_one_more(|name| {
+        let spec = format!("spec: {{selector: {{app: {name}}}, ports: [{{name: http, port: 80, targetPort: 3000}}]}}");
+        let route = virtual_service(name, "edge", &format!("{name}.test"), "/");
+        vec![yaml(&format!("Service bookinfo/{name}"), "", &spec), route]
+    });
+    assert_eq!(with_own_service, 1, "the Service does not concern the Gateway of its namespace");
+}
+
+/// Returns the name of a file and its new text.
+fn edit() -> impl Strategy<Value = (String, String)> {
+    let choices = (0..8, 0..3, select(HOSTS.to_vec()), select(vec!["/", "/a", "/a/b"]), 80..82_u16, 0..4);
+    choices.prop_map(|(kind, number, host, path, port, keeps)| {
+        let name = format!("object-{kind}-{number}");
+        let (file, text) = match kind {
+            0 => ("edge", gateway("edge", port, host, None)),
+            1 => ("api", api_gateway(port)),
+            2 => ("key", secret("key")),
+            3 => (name.as_str(), gateway(&name, port, host, (path != "/").then_some("key"))),
+            4 => (name.as_str(), virtual_service(&name, &format!("object-3-{number}"), host, path)),
+            5 => (name.as_str(), virtual_service(&name, "edge", host, path)),
+            6 => (name.as_str(), http_route(&name, host, path)),
+            _ => ("00.yaml", DETAILS.to_owned()),
+        };
+        (file.to_owned(), if keeps == 0 { String::new() } else { text })
+    })
+}
+
+/// Applies the changed resources, as a proxy does.
+fn follow(builder: &mut ListenersBuilder, old: &Resources, new: &Resources) {
+    for (key, resource) in new.changes_since(old, Arc::ptr_eq) {
+        match resource.map(|resource| &**resource) {
+            Some(Resource::Ingress(gateway)) => builder.set_gateway(gateway, |port| port),
+            Some(Resource::IngressRoutes(routes)) => {
+                let kept = IngressRoutes::clone(routes);
+                builder.set_routes(routes, move || Some(kept.clone()));
+            }
+            Some(_) => {}
+            None => {
+                builder.remove_gateway(key);
+                builder.remove_routes(key);
+            }
+        }
+    }
+}
+
+/// Returns the Gateways as an older proxy gets them.
+fn joined(resources: &Resources) -> Vec<Ingress> {
+    let mut gateways = vec![];
+    for resource in resources.values() {
+        let Resource::Ingress(gateway) = &**resource else { continue };
+        let all = resources.values().filter_map(|resource| IngressRoutes::of(resource));
+        gateways.push(Ingress::clone(gateway).with_routes(all.filter(|one| one.gateway == gateway.key()).collect()));
+    }
+    gateways
+}
+
+fn describe(listener: &Listener) -> Vec<String> {
+    let mut lines = vec![format!("{:?} {}", listener.protocol, listener.port)];
+    for host in ["a.test", "b.test", "c.test"] {
+        for found in listener.routes(None, host).unwrap() {
+            lines.extend(found.table.routes().iter().map(|route| format!("{host} {}", route.origin)));
+        }
+    }
+    lines
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn a_proxy_that_follows_changes_routes_as_one_that_gets_whole_gateways(edits in vec(edit(), 1..24)) {
+        // One more object gives the routes of a Gateway resources of their own.
+        let mut cluster =
+            cluster(16, |name| vec![virtual_service(name, "edge", "a.test", "/a"), http_route(name, "a.test", "/a")]);
+        let mut compilation = Compilation::default();
+        let mut builder = ListenersBuilder::default();
+        for (file, text) in edits {
+            cluster.set_file(&file, &text);
+            let old = compilation.compiled.resources.clone();
+            compilation = cluster.compile_next(compilation);
+            prop_assert_eq!(&compilation.compiled, &cluster.compile());
+            follow(&mut builder, &old, &compilation.compiled.resources);
+            let followed: BTreeMap<_, _> = builder.build().iter().map(|(at, one)| (*at, describe(one))).collect();
+            let whole = listeners(joined(&compilation.compiled.resources).iter().collect(), |_, port| port);
+            let expected: BTreeMap<_, _> = whole.iter().map(|(at, one)| (*at, describe(one))).collect();
+            prop_assert_eq!(followed, expected);
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Keeps the listener for the servers of one address and protocol up to date. Only the hosts of a change are looked at.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    Listener, Protocol,
+    server::MergedServer,
+    virtual_host::{LazyRoutes, Part, RouteSource, ServerOptions},
+};
+use crate::{
+    model::ingress::{Api, Server},
+    request::route::HostTable,
+};
+
+/// Orders Gateways, or the objects with routes at one Gateway: by age, and then by names. The default comes first.
+pub(super) type Precedence = Arc<(u64, [String; 3])>;
+/// A Gateway, and the index of a server in it.
+pub(super) type ServerOrder = (Precedence, usize);
+/// An object, and the index of a virtual host in it.
+pub(super) type SourceOrder = (Precedence, usize);
+
+/// A server of a Gateway.
+struct Member {
+    /// Its position in [`Listener::servers`].
+    position: usize,
+    hosts: Vec<String>,
+    options: ServerOptions,
+}
+
+pub(super) struct PortBuilder {
+    listener: Arc<Listener>,
+    members: BTreeMap<ServerOrder, Member>,
+    /// The position that Istio's servers for plain HTTP share.
+    shared_position: Option<usize>,
+    free_positions: Vec<usize>,
+    /// The positions of the servers that claim each name. The first server gets the name.
+    claims: BTreeMap<(String, ServerOrder), usize>,
+    /// By position and host, and then in the order of their routes.
+    parts: BTreeMap<(usize, String, ServerOrder, SourceOrder), Part>,
+    /// The positions and hosts whose parts have changed.
+    outdated: BTreeSet<(usize, String)>,
+}
+
+impl PortBuilder {
+    pub(super) fn new(protocol: Protocol) -> Self {
+        Self {
+            listener: Arc::new(Listener { protocol, port: 0, servers: vec![], by_host: HostTable::default() }),
+            members: BTreeMap::new(),
+            shared_position: None,
+            free_positions: vec![],
+            claims: BTreeMap::new(),
+            parts: BTreeMap::new(),
+            outdated: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn oldest(&self) -> Option<&ServerOrder> {
+        self.members.keys().next()
+    }
+
+    pub(super) fn server(&self, position: usize) -> Option<&Arc<MergedServer>> {
+        self.listener.servers.get(position)
+    }
+
+    /// Adds a server without its virtual hosts. Returns its position.
+    pub(super) fn add_server(&mut self, order: ServerOrder, api: Api, server: &Server) -> usize {
+        let protocol = self.listener.protocol;
+        let is_shared = api == Api::Istio && protocol == Protocol::Http;
+        let position = match self.shared_position.filter(|_| is_shared) {
+            Some(position) => position,
+            None => {
+                let position = self.free_positions.pop().unwrap_or(self.listener.servers.len());
+                self.put(position, MergedServer::new(api, server));
+                position
+            }
+        };
+        if is_shared {
+            self.shared_position = Some(position);
+        }
+        let claimed = |host: &String| if protocol == Protocol::Tcp { "*".to_owned() } else { host.clone() };
+        let hosts: Vec<_> = server.hosts.iter().map(claimed).collect();
+        for host in &hosts {
+            self.claims.insert((host.clone(), order.clone()), position);
+            self.award(host);
+        }
+        let options =
+            ServerOptions { port: server.port, https_redirect: server.https_redirect, grpc_web: server.grpc_web };
+        self.members.insert(order, Member { position, hosts, options });
+        position
+    }
+
+    /// Removes a server whose routes are removed already. Returns the position that it had.
+    pub(super) fn remove_server(&mut self, order: &ServerOrder) -> Option<usize> {
+        let Member { position, hosts, .. } = self.members.remove(order)?;
+        for host in hosts {
+            self.claims.remove(&(host.clone(), order.clone()));
+            self.award(&host);
+        }
+        if self.shared_position != Some(position) {
+            self.put(position, MergedServer::default());
+            self.free_positions.push(position);
+        }
+        Some(position)
+    }
+
+    pub(super) fn add_routes(&mut self, server: &ServerOrder, order: &SourceOrder, source: &Arc<RouteSource>) {
+        let Some(member) = self.members.get(server) else { return };
+        for host in &source.hosts {
+            let part = Part { options: member.options, source: Arc::clone(source) };
+            self.parts.insert((member.position, host.clone(), server.clone(), order.clone()), part);
+            self.outdated.insert((member.position, host.clone()));
+        }
+    }
+
+    pub(super) fn remove_routes(&mut self, server: &ServerOrder, order: &SourceOrder, source: &Arc<RouteSource>) {
+        let Some(member) = self.members.get(server) else { return };
+        for host in &source.hosts {
+            self.parts.remove(&(member.position, host.clone(), server.clone(), order.clone()));
+            self.outdated.insert((member.position, host.clone()));
+        }
+    }
+
+    /// Returns the listener with all changes.
+    pub(super) fn build(&mut self) -> Arc<Listener> {
+        let first = ServerOrder::default();
+        // Hosts with the same routes share their table.
+        let mut tables = BTreeMap::<Vec<*const RouteSource>, LazyRoutes>::new();
+        for (position, host) in std::mem::take(&mut self.outdated) {
+            let Some(server) = Arc::make_mut(&mut self.listener).servers.get_mut(position) else { continue };
+            let from = self.parts.range((position, host.clone(), first.clone(), first.clone())..);
+            let own = from.take_while(|((other, name, ..), _)| *other == position && *name == host);
+            let parts: Box<[Part]> = own.map(|(_, part)| part.clone()).collect();
+            let sources: Vec<_> = parts.iter().map(|part| Arc::as_ptr(&part.source)).collect();
+            let api = server.api;
+            let has_parts = !parts.is_empty();
+            let routes =
+                has_parts.then(|| tables.entry(sources).or_insert_with(|| LazyRoutes::new(api, parts)).clone());
+            Arc::make_mut(server).hosts.set(&host, routes);
+        }
+        if let Some(oldest) = self.members.values().next()
+            && oldest.options.port != self.listener.port
+        {
+            Arc::make_mut(&mut self.listener).port = oldest.options.port;
+        }
+        Arc::clone(&self.listener)
+    }
+
+    fn put(&mut self, position: usize, server: MergedServer) {
+        let servers = &mut Arc::make_mut(&mut self.listener).servers;
+        match servers.get_mut(position) {
+            Some(place) => *place = Arc::new(server),
+            None => servers.push(Arc::new(server)),
+        }
+    }
+
+    /// Gives a name to the oldest server that claims it.
+    fn award(&mut self, host: &str) {
+        let first = self.claims.range((host.to_owned(), ServerOrder::default())..).next();
+        let position = first.filter(|((name, _), _)| name == host).map(|(_, position)| *position);
+        Arc::make_mut(&mut self.listener).by_host.set(host, position);
+    }
+}
