@@ -39,7 +39,9 @@ use tokio::{
 
 pub use self::ambient::AmbientChannels;
 use self::{documents::parse_object, statuses::DesiredStatuses};
-use super::{last_valid::ValidatedFiles, parser::Parser, rejected_policies::RejectedPolicies};
+use super::{
+    gateway_api::DesiredUpdates, last_valid::ValidatedFiles, parser::Parser, rejected_policies::RejectedPolicies,
+};
 use crate::{
     error::Error,
     objects::{Diagnostic, FileStatus, Objects, SourceSnapshot},
@@ -106,6 +108,7 @@ pub struct Source {
     /// The findings at that time.
     last_findings: Vec<Diagnostic>,
     statuses: DesiredStatuses,
+    gateway_statuses: DesiredUpdates,
     /// The result of the last compilation.
     compiled: watch::Receiver<Option<Arc<Compiled>>>,
     /// Receivers of the leader status and of the replicas' addresses.
@@ -155,6 +158,7 @@ impl Source {
             invalid,
             topology,
             statuses,
+            gateway_statuses: DesiredUpdates::default(),
             revision,
             objects_changed: true,
             last_findings: vec![],
@@ -321,14 +325,15 @@ impl Source {
         if !have_changed && !has_new_readers {
             return false;
         }
+        let with_readers = |file: &str, text: &str| -> Arc<str> {
+            self.secret_readers.annotate(file, text).as_deref().unwrap_or(text).into()
+        };
         if let Some(changed) = self.cache.take_changed_documents().filter(|_| !has_new_readers) {
-            let contents = changed.into_iter().map(|(file, text)| (file, text.map(|text| Ok(text.into()))));
+            let contents =
+                changed.iter().map(|(file, text)| (file.clone(), text.map(|text| Ok(with_readers(file, text)))));
             self.parser.submit(&self.validated_files, contents);
         } else {
-            let listed = |(file, text): (&str, &str)| {
-                let annotated = self.secret_readers.annotate(file, text);
-                (file.to_owned(), Ok(annotated.as_deref().unwrap_or(text).into()))
-            };
+            let listed = |(file, text): (&str, &str)| (file.to_owned(), Ok(with_readers(file, text)));
             self.parser.submit_all(&self.validated_files, self.cache.documents().map(listed).collect());
         }
         // The first objects are complete. A part of them might allow what the whole denies.
@@ -409,7 +414,7 @@ impl Source {
         let updates = self.statuses.update(&self.cache, istio, &self.validated_files, findings, &self.cluster);
         send_if_changed(status_updates, updates);
         let gateway_updates =
-            super::gateway_api::updates(&self.cache, &self.invalid, &compiled.gateway_statuses, istio.is_some());
+            self.gateway_statuses.update(&self.cache, &self.invalid, &compiled.gateway_statuses, istio.is_some());
         send_if_changed(&self.gateway_updates, gateway_updates);
         send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache, istio)));
     }

@@ -1,42 +1,83 @@
 //! What the controller of the Gateway API gets from control: each object with its compiled status, and the container of
 //! the proxies.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    sync::Arc,
+};
 
 use isthmus_config::compile::ingress::gateway_api::status::{Status, Statuses};
+use isthmus_core::persistent_map::PersistentMap;
 use isthmus_inject::{Values, inject_template};
 use isthmus_kubernetes::{
-    Cache, Kind,
-    gateway_api::{Injector, Update, Updates},
+    Cache, Kind, cache,
+    gateway_api::{GATEWAY_PREFIX, Injector, Update, Updates},
     status::ObjectStatus,
 };
 use isthmus_runtime::config;
 
 use super::conditions::join_messages;
-use crate::objects::FileStatus;
+use crate::objects::{Diagnostic, FileStatus};
 
-/// Pairs the objects with their statuses. There are none before all kinds are listed: a Gateway whose class is not
-/// known yet may belong to another controller.
-pub(super) fn updates(cache: &Cache, invalid: &[FileStatus], statuses: &Statuses, is_beside_istio: bool) -> Updates {
-    if !cache.is_complete() || !cache.is_installed(Kind::GatewayClass) {
-        return None;
+/// The updates, with what they were computed from.
+#[derive(Default)]
+pub(super) struct DesiredUpdates {
+    updates: PersistentMap<String, Arc<Update>>,
+    objects: cache::Statuses,
+    statuses: Statuses,
+    invalid: BTreeSet<String>,
+    is_beside_istio: bool,
+}
+
+impl DesiredUpdates {
+    /// Pairs the objects with their statuses. There are none before all kinds are listed: a Gateway whose class is not
+    /// known yet may belong to another controller.
+    pub(super) fn update(
+        &mut self,
+        cache: &Cache,
+        invalid: &[FileStatus],
+        statuses: &Statuses,
+        is_beside_istio: bool,
+    ) -> Updates {
+        if !cache.is_complete() || !cache.is_installed(Kind::GatewayClass) {
+            return None;
+        }
+        if self.is_beside_istio != is_beside_istio {
+            *self = Self { is_beside_istio, ..Self::default() };
+        }
+        let objects = cache.statuses();
+        let errors: BTreeMap<_, _> =
+            invalid.iter().map(|(file, _, errors)| (file.clone(), errors.as_slice())).collect();
+        let mut due = std::mem::replace(&mut self.invalid, errors.keys().cloned().collect());
+        due.extend(errors.keys().cloned());
+        due.extend(objects.changes_since(&self.objects, Arc::ptr_eq).map(|(name, _)| name.clone()));
+        due.extend(statuses.changes_since(&self.statuses, Status::eq).map(|(name, _)| name.clone()));
+        // A Gateway may have the address of any Service.
+        due.extend(objects.with_prefix(GATEWAY_PREFIX).map(|(name, _)| name.clone()));
+        self.objects = objects.clone();
+        self.statuses = statuses.clone();
+        for name in due {
+            let object = objects.get(&name).filter(|object| object.kind.is_gateway_api());
+            let update = object.and_then(|object| self.pair(cache, &name, object, errors.get(&name).copied()));
+            self.updates.set(name, update);
+        }
+        Some(self.updates.clone())
     }
-    let invalid: BTreeMap<_, _> = invalid.iter().map(|(file, _, errors)| (file, errors)).collect();
-    let update = |object: &ObjectStatus| {
-        let name = object.key.document_name(object.kind);
-        let mut status = statuses.get(&name).cloned();
-        if let Some(errors) = invalid.get(&name) {
+
+    fn pair(&self, cache: &Cache, name: &str, object: &ObjectStatus, errors: Option<&[Diagnostic]>) -> Option<Update> {
+        let mut status = self.statuses.get(name).cloned();
+        if let Some(errors) = errors {
             // Without a valid version it is unknown whose object it is, so it is left alone. An Event has the errors.
-            status.as_mut()?.reject(&format!("{}; the last valid version stays active", join_messages(*errors)));
+            status.as_mut()?.reject(&format!("{}; the last valid version stays active", join_messages(errors)));
         }
         let manual = match &status {
             Some(Status::Gateway(gateway)) => gateway.deployment.manual.as_ref(),
             _ => None,
         };
         let service = manual.and_then(|name| cache.service_status(name.namespace(), name.name())).cloned();
-        Some(Update { object: object.clone(), status, service, is_beside_istio })
-    };
-    Some(Arc::new(cache.object_statuses().filter(|object| object.kind.is_gateway_api()).filter_map(update).collect()))
+        Some(Update { object: object.clone(), status, service, is_beside_istio: self.is_beside_istio })
+    }
 }
 
 /// Returns the injector for the pods of Gateways, with the injection settings that `file` has now.

@@ -4,6 +4,8 @@
 //! saved by the previous run is used. So control can start without an API server, and switches to fresh data kind by
 //! kind.
 
+mod mentions;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -14,6 +16,7 @@ use isthmus_inject::ambient::NAMESPACE_LABELS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::mentions::Mentions;
 use crate::{
     credentials,
     gateway_service::GatewayService,
@@ -73,8 +76,7 @@ pub struct Cache {
     listed: BTreeSet<Kind>,
     /// Those of them that the API server has.
     installed: BTreeSet<Kind>,
-    /// The names of Secrets and ConfigMaps that documents mention, by document name.
-    credential_names: BTreeMap<String, Vec<String>>,
+    mentions: Mentions,
     ingress_classes: IngressClasses,
     /// The documents that changed since [`Cache::take_changed_documents`]. `None`: any may have.
     changed: Option<BTreeSet<(Kind, String)>>,
@@ -132,34 +134,30 @@ impl Cache {
     /// All documents, by document name, without the Ingresses of other controllers, and without the Secrets and
     /// ConfigMaps that no other document mentions.
     pub fn documents(&self) -> impl Iterator<Item = (&str, &str)> {
-        let is_mentioned = self.mentioned();
         let all = self.documents.iter().flat_map(|(kind, documents)| documents.iter().map(move |entry| (kind, entry)));
-        all.filter(
-            move |(kind, (name, _))| if kind.is_credential() { is_mentioned(name) } else { !self.is_foreign(name) },
-        )
-        .map(|(_, (name, document))| (name.as_str(), document.as_str()))
+        let used = all.filter(move |(kind, (name, _))| self.is_used(**kind, name));
+        used.map(|(_, (name, document))| (name.as_str(), document.as_str()))
     }
 
-    /// Returns the documents that changed since the last call, each with its text unless it is gone. `None`: a change decides
-    /// which others are among [`Self::documents`], so all must be read again.
+    fn is_used(&self, kind: Kind, name: &str) -> bool {
+        if kind.is_credential() { self.mentions.is_used(name) } else { !self.is_foreign(name) }
+    }
+
+    /// Returns the documents that changed since the last call, each with its text if it is among [`Self::documents`].
+    /// `None`: all must be read.
     pub fn take_changed_documents(&mut self) -> Option<Vec<(String, Option<&str>)>> {
         let changed = self.changed.replace(BTreeSet::new())?;
-        let text = |kind, name: &str| self.documents.get(&kind)?.get(name).map(String::as_str);
-        Some(changed.into_iter().map(|(kind, name)| (name.clone(), text(kind, &name))).collect())
+        let mut documents = vec![];
+        for (kind, name) in changed {
+            let text = self.documents.get(&kind).and_then(|all| all.get(&name)).filter(|_| self.is_used(kind, &name));
+            documents.push((name, text.map(String::as_str)));
+        }
+        Some(documents)
     }
 
-    /// The document names of the Secrets among [`Self::documents`].
-    pub(crate) fn secret_names(&self) -> impl Iterator<Item = &str> {
-        let (is_mentioned, all) =
-            (self.mentioned(), self.documents.get(&Kind::Secret).into_iter().flat_map(BTreeMap::keys));
-        all.map(String::as_str).filter(move |name| is_mentioned(name))
-    }
-
-    /// Returns a test of whether any document mentions the Secret or ConfigMap with a document name.
-    fn mentioned(&self) -> impl Fn(&str) -> bool {
-        let mentioning = self.credential_names.iter().filter(|(document, _)| !self.is_foreign(document));
-        let mentioned: BTreeSet<&str> = mentioning.flat_map(|(_, names)| names).map(String::as_str).collect();
-        move |name| name.rsplit('/').next().is_some_and(|name| mentioned.contains(name))
+    /// The namespaces of the Secrets among [`Self::documents`].
+    pub(crate) fn secret_namespaces(&self) -> impl Iterator<Item = &str> {
+        self.mentions.secret_namespaces()
     }
 
     /// Returns true for the document name of an Ingress of another controller.
@@ -218,7 +216,13 @@ impl Cache {
         self.statuses.values().map(AsRef::as_ref)
     }
 
-    /// The same by document name.
+    /// Status of the objects whose document names begin with a text.
+    pub(crate) fn statuses_with(&self, prefix: String) -> impl Iterator<Item = &ObjectStatus> {
+        let from = self.statuses.range(prefix.clone()..);
+        from.take_while(move |(name, _)| name.starts_with(&prefix)).map(|(_, status)| &**status)
+    }
+
+    /// Status of all objects, by document name.
     #[must_use]
     pub fn statuses(&self) -> &Statuses {
         &self.statuses
@@ -307,10 +311,10 @@ impl Cache {
         if self.documents.get(&kind).and_then(|documents| documents.get(&name)) == Some(&document) {
             return false;
         }
-        self.note_change(kind, &name, credentials::mentioned_names(kind, &document));
         if matches!(kind, Kind::Ingress | Kind::IngressClass) {
             self.ingress_classes.apply(&name, &document);
         }
+        self.note_change(kind, &name, Some(&document));
         if let Some(namespace) = name.strip_prefix("Namespace/") {
             self.dataplane_labels.set(namespace.to_owned(), Some(dataplane_labels_in(&document)));
         }
@@ -318,14 +322,20 @@ impl Cache {
         true
     }
 
-    /// Records that a document changes, and the Secrets and ConfigMaps that it mentions from now on.
-    fn note_change(&mut self, kind: Kind, name: &str, mentioned: Vec<String>) {
-        let mentions_others = self.credential_names.remove(name).unwrap_or_default() != mentioned;
-        self.credential_names.extend((!mentioned.is_empty()).then(|| (name.to_owned(), mentioned)));
-        if mentions_others || kind.is_credential() || matches!(kind, Kind::Ingress | Kind::IngressClass) {
-            self.changed = None;
-        } else if let Some(changed) = &mut self.changed {
-            changed.insert((kind, name.to_owned()));
+    /// Records that a document gets this text or is deleted, and what follows from that for other documents.
+    fn note_change(&mut self, kind: Kind, name: &str, text: Option<&str>) {
+        let is_needed = !kind.is_credential() || self.mentions.set_credential(kind, name, text.is_some());
+        let mentioned = text.filter(|_| !self.is_foreign(name)).map(|text| credentials::mentioned_names(kind, text));
+        let others = self.mentions.set_names(name, mentioned.unwrap_or_default());
+        if let Some(changed) = &mut self.changed {
+            changed.extend(others);
+            changed.extend(is_needed.then(|| (kind, name.to_owned())));
+        }
+        // A class decides which Ingresses are those of the mesh.
+        if kind == Kind::IngressClass {
+            for (name, text) in self.documents.get(&Kind::Ingress).cloned().unwrap_or_default() {
+                self.note_change(Kind::Ingress, &name, Some(&text));
+            }
         }
     }
 
@@ -340,8 +350,8 @@ impl Cache {
                 }
                 self.gateway_services.remove(&name);
                 self.statuses.remove(&name);
-                self.note_change(kind, &name, vec![]);
                 self.ingress_classes.remove(&name);
+                self.note_change(kind, &name, None);
                 self.documents.get_mut(&kind).is_some_and(|documents| documents.remove(&name).is_some())
             }
         }

@@ -13,6 +13,7 @@ mod strategic_merge;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_config::compile::ingress::gateway_api::status::{CLASS, CONTROLLER, Status};
+use isthmus_core::persistent_map::PersistentMap;
 use isthmus_runtime::{drain::Drain, errors::root_cause};
 use k8s_openapi::jiff::Timestamp;
 use kube::{
@@ -34,6 +35,9 @@ use crate::{
     status::{ObjectStatus, patch_status},
 };
 
+/// What the document names of Gateways begin with.
+pub const GATEWAY_PREFIX: &str = "Gateway/";
+
 /// An object and the status that the mesh has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
@@ -48,7 +52,10 @@ pub struct Update {
 }
 
 /// All objects of the API; `None` while they are unknown or its CRDs are not installed.
-pub type Updates = Option<Arc<Vec<Update>>>;
+pub type Updates = Option<ByName>;
+
+/// Updates by document name.
+type ByName = PersistentMap<String, Arc<Update>>;
 
 /// Applies the latest updates until the drain, while this replica is the leader. Proxies are deployed in `namespaces`,
 /// or without them in all.
@@ -65,10 +72,13 @@ pub async fn run(
     }
     let mut deployer = Deployer::start(client.clone(), injector, namespaces);
     let mut schedule = Schedule::new(Duration::MAX, (Duration::from_millis(500), Duration::from_secs(30)));
+    let mut settled = ByName::default();
     loop {
         let (current, is_leader) = (updates.borrow_and_update().clone(), leader_status.borrow_and_update().is_leader());
         let result = match current {
-            Some(current) if is_leader => drain.unless_draining(reconcile_once(&client, &mut deployer, &current)).await,
+            Some(current) if is_leader => {
+                drain.unless_draining(reconcile_once(&client, &mut deployer, &current, &mut settled)).await
+            }
             _ => None,
         };
         let delay = schedule.delay_after(result.unwrap_or(Ok(())), |reason| {
@@ -81,22 +91,42 @@ pub async fn run(
     }
 }
 
-/// Goes on after errors, so that one object does not block the others, and returns the last one.
-async fn reconcile_once(client: &Client, deployer: &mut Deployer, updates: &[Update]) -> Result<(), String> {
+/// Goes on after errors, so that one object does not block the others, and returns the last one. `settled` has the
+/// objects that needed no write when they were last looked at.
+async fn reconcile_once(
+    client: &Client,
+    deployer: &mut Deployer,
+    updates: &ByName,
+    settled: &mut ByName,
+) -> Result<(), String> {
     let mut result = Ok(());
-    if !updates.iter().any(|update| update.object.kind == Kind::GatewayClass && update.object.key.name == CLASS) {
+    if !updates.contains_key(&format!("GatewayClass/{CLASS}")) {
         result = create_class(client).await.map_err(|error| format!("GatewayClass/{CLASS}: {}", root_cause(&error)));
     }
     deployer.forget_deleted();
-    for update in updates {
-        if let Err(error) = reconcile_object(client, deployer, update).await {
-            result = Err(format!("{}: {error}", update.object.key.document_name(update.object.kind)));
+    let due = due_names(updates, settled);
+    *settled = updates.clone();
+    for name in due {
+        let Some(update) = updates.get(&name) else { continue };
+        let outcome = reconcile_object(client, deployer, update).await;
+        if outcome != Ok(true) {
+            settled.remove(&name);
+        }
+        if let Err(error) = outcome {
+            result = Err(format!("{name}: {error}"));
         }
     }
     result
 }
 
-async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Update) -> Result<(), String> {
+/// Returns the objects to look at. Every Gateway is among them, because its status also follows from its pods.
+fn due_names(updates: &ByName, settled: &ByName) -> BTreeSet<String> {
+    let changed = updates.changes_since(settled, Arc::ptr_eq).map(|(name, _)| name);
+    changed.chain(updates.with_prefix(GATEWAY_PREFIX).map(|(name, _)| name)).cloned().collect()
+}
+
+/// Returns true if the object had its status already.
+async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Update) -> Result<bool, String> {
     let Update { object, status, service, is_beside_istio } = update;
     let rollout = match status {
         Some(Status::Gateway(gateway)) if let Some(name) = &gateway.deployment.manual => {
@@ -107,14 +137,16 @@ async fn reconcile_object(client: &Client, deployer: &mut Deployer, update: &Upd
         Some(Status::Waypoint(_)) => {
             Rollout { addresses: vec![], is_available: true, error: deployer.remove(object, None).await.err() }
         }
-        None if object.kind == Kind::Gateway => return deployer.remove(object, None).await,
+        None if object.kind == Kind::Gateway => return deployer.remove(object, None).await.map(|()| true),
         _ => Rollout::default(),
     };
-    if let Some(patch) = status::patch(object, status.as_ref(), &rollout, *is_beside_istio, Timestamp::now()) {
+    let patch = status::patch(object, status.as_ref(), &rollout, *is_beside_istio, Timestamp::now());
+    let is_settled = patch.is_none();
+    if let Some(patch) = patch {
         patch_status(client, object, &Patch::Merge(patch)).await?;
     }
     // Another attempt does not help in a namespace that is left out.
-    rollout.error.filter(|_| deployer.may_deploy(object)).map_or(Ok(()), Err)
+    rollout.error.filter(|_| deployer.may_deploy(object)).map_or(Ok(is_settled), Err)
 }
 
 async fn create_class(client: &Client) -> Result<(), kube::Error> {

@@ -39,7 +39,7 @@ impl Updates {
     #[must_use]
     pub fn from_cache(cache: &Cache, istio: Option<&Istio>) -> Self {
         let addresses = own_service(cache).map(|service| service.load_balancer.clone()).unwrap_or_default();
-        let ingresses = cache.object_statuses().filter(|it| it.kind == Kind::Ingress && !addresses.is_empty());
+        let ingresses = cache.statuses_with("Ingress/".into()).filter(|_| !addresses.is_empty());
         let has_istiod = istio.is_some() || has_istiod(cache);
         let is_own = |ingress: &&ObjectStatus| {
             let name = ingress.key.document_name(ingress.kind);
@@ -58,8 +58,8 @@ impl Updates {
 
 /// Returns the Service of the mesh's ingress. In Istio's namespaces, only its labels tell it from that of Istio.
 fn own_service(cache: &Cache) -> Option<&ObjectStatus> {
-    let services = cache.object_statuses().filter(|object| object.kind == Kind::Service);
-    let mut beside_istio = services.filter(|service| IngressNamespace::NAMES.contains(&service.key.namespace.as_str()));
+    let mut beside_istio =
+        IngressNamespace::NAMES.iter().flat_map(|namespace| cache.statuses_with(format!("Service/{namespace}/")));
     let own = beside_istio.find(|service| !service.load_balancer.is_empty() && has_ingress_labels(cache, &service.key));
     own.or_else(|| cache.service_status(GatewayNames::Isthmus.namespace(), SERVICE))
 }
@@ -72,8 +72,7 @@ fn has_ingress_labels(cache: &Cache, service: &NamespacedName) -> bool {
 
 /// Returns true if `istio-system` has the Service of an istiod, of any revision.
 fn has_istiod(cache: &Cache) -> bool {
-    let services = cache.object_statuses().filter(|object| object.kind == Kind::Service);
-    let mut of_istio = services.filter(|service| service.key.namespace == GatewayNames::Istio.namespace());
+    let mut of_istio = cache.statuses_with(format!("Service/{}/", GatewayNames::Istio.namespace()));
     of_istio.any(|service| service.key.name.split('-').next() == Some("istiod"))
 }
 

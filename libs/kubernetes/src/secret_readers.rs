@@ -100,7 +100,7 @@ fn namespace_of_secret(document_name: &str) -> Option<&str> {
 
 /// Returns the account of each pod that is beside a Secret of the configuration. The mesh's own gateways need no Role.
 fn accounts(cache: &Cache) -> impl Iterator<Item = NamespacedName> {
-    let mut namespaces: BTreeSet<_> = cache.secret_names().filter_map(namespace_of_secret).collect();
+    let mut namespaces: BTreeSet<_> = cache.secret_namespaces().collect();
     namespaces.remove(SYSTEM_NAMESPACE);
     namespaces.into_iter().flat_map(|namespace| {
         cache.pods_in(namespace).map(move |(_, pod)| NamespacedName::new(namespace, &pod.service_account))

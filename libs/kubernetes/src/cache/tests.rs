@@ -130,7 +130,7 @@ fn gateway_services_are_added_and_removed_with_their_service() {
 }
 
 #[test]
-fn a_change_names_its_document_unless_it_decides_about_others() {
+fn a_change_names_its_document_and_the_secrets_that_it_decides_about() {
     let mut cache = Cache::default();
     cache.apply(ObjectEvent::Listed(Kind::Service, vec![service("a", 1), service("b", 1), service("c", 1)]));
     assert_eq!(cache.take_changed_documents(), None, "nothing was read yet");
@@ -138,10 +138,17 @@ fn a_change_names_its_document_unless_it_decides_about_others() {
     let changed = cache.take_changed_documents().unwrap();
     let changed: Vec<_> = changed.iter().map(|(name, text)| (name.as_str(), text.is_some())).collect();
     assert_eq!(changed, [("Service/shop/b", true), ("Service/shop/c", false)]);
-    assert_eq!(cache.take_changed_documents(), Some(vec![]));
+    let secret = |namespace| parse(Kind::Secret, namespace, "site", json!({"data": {"tls.crt": ""}}));
+    cache.apply(ObjectEvent::Listed(Kind::Secret, ["shop", "shop-2"].map(secret).into()));
+    assert_eq!(cache.take_changed_documents(), Some(vec![]), "nothing mentions them");
+    let have_texts = |cache: &mut Cache| {
+        Vec::from_iter(cache.take_changed_documents().unwrap().iter().map(|(_, text)| text.is_some()))
+    };
     let spec = json!({"spec": {"servers": [{"tls": {"credentialName": "site"}}]}});
     cache.apply(ObjectEvent::Listed(Kind::IstioGateway, vec![parse(Kind::IstioGateway, "shop", "edge", spec)]));
-    assert_eq!(cache.take_changed_documents(), None, "a Secret is mentioned");
+    assert_eq!(have_texts(&mut cache), [true; 3]);
+    assert_eq!(Vec::from_iter(cache.secret_namespaces()), ["shop-2", "shop"]);
     cache.apply(ObjectEvent::Listed(Kind::IstioGateway, vec![]));
-    assert_eq!(cache.take_changed_documents(), None, "it is mentioned no more");
+    assert_eq!(have_texts(&mut cache), [false; 3]);
+    assert_eq!(cache.secret_namespaces().count(), 0);
 }
