@@ -9,11 +9,13 @@
 //! | `token`, `signature` | parses a token, and checks it against keys |
 //! | `provider` | one rule with its keys: what it accepts, and the headers that it sets |
 //! | `identity` | which of several tokens is the identity of a request, and which of them set headers |
+//! | `filter` | the requirements of a filter `jwt_authn` that an EnvoyFilter inserts |
 //! | `keys` | the key sets, and when they are fetched |
 //! | `cache` | the tokens that were verified lately |
 //! | `rejection` | the reasons for a refusal |
 
 mod cache;
+mod filter;
 mod identity;
 mod keys;
 mod location;
@@ -36,6 +38,7 @@ use isthmus_http::{Method, RequestHead};
 use isthmus_runtime::wall_clock::unix_ms;
 use parking_lot::Mutex;
 
+pub(crate) use self::filter::JwtFilter;
 use self::{
     cache::Cache,
     identity::Tokens,
@@ -160,6 +163,10 @@ impl Authenticator {
         if is_preflight(head) {
             return Ok(Tokens::default());
         }
+        self.verify_tokens(head, now)
+    }
+
+    fn verify_tokens(&self, head: &RequestHead, now: Option<u64>) -> Result<Tokens<'_>, Failure<'_>> {
         let (mut tokens, mut rejections, mut outdated) = (vec![], vec![], vec![]);
         for (index, (place, readers)) in self.places.iter().enumerate() {
             for value in place.values(head) {

@@ -77,7 +77,7 @@ pub(crate) async fn serve(
         return passthrough::to_unknown(&worker, info, original, request).await;
     };
     add_missing_host(&mut request.head, || called_authority(&entry, &state, scope, port));
-    let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None };
+    let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None, gateway: None };
     serve_routed(&worker, routing, Some(Called { state: &state, scope }), Earlier::default(), info, request).await
 }
 
@@ -90,7 +90,7 @@ async fn serve_pod(
 ) -> Response {
     match called {
         Ok(PodPort { state, port }) => {
-            let routing = Routing { tables: &[], port, scheme: "http", client: None, claims: None };
+            let routing = Routing { tables: &[], port, scheme: "http", client: None, claims: None, gateway: None };
             let called = Called { state: &state, scope: HostScope::ClusterSet };
             serve_routed(worker, routing, Some(called), Earlier::default(), info, request).await
         }
@@ -134,8 +134,8 @@ async fn serve_routed(
     let arrival = routing.arrival(called);
     let chain = worker.shared.filters.chain(arrival.direction);
     // An ingress has taken its steps together with its policies. The client's sidecar has no policies that an authorizer
-    // could precede, so without scripts it asks all authorizers after routing.
-    if let Some(chain) = chain.as_ref().filter(|chain| chain.has_scripts() && !earlier.has_run_scripts())
+    // could precede, so without ordered steps it asks all authorizers after routing.
+    if let Some(chain) = chain.as_ref().filter(|chain| chain.has_ordered_steps && !earlier.has_taken_steps())
         && let Some(called) = called
     {
         let has_other_host;

@@ -38,6 +38,7 @@ pub(crate) use self::{
     ext_authz::ResponseHeaders,
     extensions::Extensions,
     filters::{ask, normalize},
+    jwt::denial as jwt_denial,
     open_calls::review_on_changes,
     permit::Permit,
     trailers::without_fields,

@@ -210,6 +210,7 @@ impl Shared {
     pub(crate) fn set_labels(&self, labels: BTreeMap<String, String>) {
         if self.labels.replace(labels) {
             self.filters.follow_labels();
+            self.filters.prepare_keys(&self.jwt_keys);
             self.policies.follow_labels(&self.config, &self.jwt_keys);
             self.outputs.follow_labels();
             self.outputs.follow_filters(|| self.filters.access_logs());

@@ -43,6 +43,16 @@ pub struct JwtRule {
     /// True if a request must have a token that this rule accepts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub required: bool,
+    /// Seconds by which the clocks of issuer and proxy may differ. `None`: 60. Only the filter `jwt_authn` sets this
+    /// field and the next two, since wire version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_skew: Option<u32>,
+    /// The key under which scripts find the payload in the dynamic metadata.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload_key: Option<String>,
+    /// True if the value of `payload_header` has the padding of Base64.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pads_payload: bool,
 }
 
 impl JwtRule {

@@ -3,16 +3,19 @@
 //!
 //! | stage | what runs, in this order |
 //! | --- | --- |
-//! | [`admit`] | [`Chain::steps`], which are scripts and early authorizers, with the security policies among them |
+//! | [`admit`] | [`Chain::steps`], which are scripts, `jwt_authn`, decompressors and early authorizers, with the policies among them |
 //! | [`ActiveFilters::before_routing`] | the request ID, and the listener's changes of headers |
-//! | [`ActiveFilters::after_routing`] | the other authorizers, rate limits, the route's changes of headers, direct responses |
-//! | [`ActiveFilters::on_response`] | changes of headers and of local replies, the scripts in reverse order, compression |
+//! | [`ActiveFilters::after_routing`] | the tokens of the final route, the other authorizers, rate limits, the route's changes of headers, direct responses |
+//! | [`ActiveFilters::on_response`] | changes of headers and of local replies, scripts and decompressors in reverse order, compression |
 //!
 //! Between the stages, the caller selects the route and forwards the request. A denied request skips the third stage, so
 //! it takes no token of a rate limit. A proxy without filters calls nothing here.
 
+mod authentication;
 mod authorization;
+mod coding_memory;
 mod compression;
+mod decompression;
 mod limits;
 mod rate_limit_service;
 mod response;
@@ -43,6 +46,7 @@ use crate::{
         mesh_headers,
     },
     routing::forward::Outcome,
+    security::Denial,
     telemetry::Record,
     worker::Worker,
 };
@@ -55,7 +59,7 @@ pub(crate) struct Earlier {
 }
 
 impl Earlier {
-    pub(crate) fn has_run_scripts(&self) -> bool {
+    pub(crate) fn has_taken_steps(&self) -> bool {
         self.scripts.is_some()
     }
 }
@@ -138,20 +142,18 @@ impl<'a> ActiveFilters<'a> {
         record: &Record,
     ) -> Option<Outcome> {
         let arrival = self.arrival;
-        if self.chain.has_authorizers {
-            let authorization = self.authorization.get_or_insert_with(|| Authorization::anonymous(record));
-            let position = Position { chain: self.chain, arrival, route };
-            if let Err(mut denial) = Box::pin(authorization.ask(self.worker, position, Due::All, request, record)).await
-            {
-                // The client's sidecar would take these headers for the word of this proxy.
-                let is_of_mesh = |name: &[u8]| name.to_ascii_lowercase().starts_with(mesh_headers::PREFIX.as_bytes());
-                denial.response.headers.retain(|name, _| !is_of_mesh(name));
-                // The filters of the route change the response to a denied request too.
-                let text = HeadText::new(&request.head);
-                let head = text.at(self.worker, arrival.scheme, arrival.port);
-                self.applicable = self.chain.applicable(&Call { head, arrival, route });
-                return Some(Outcome::local(denial.response, denial.flag));
-            }
+        let has_tokens = self.scripts.as_ref().is_some_and(|scripts| !scripts.authentications.is_empty());
+        let has_checks = self.chain.has_authorizers || has_tokens;
+        let verdict = if has_checks { Box::pin(self.check_route(route, request, record)).await } else { Ok(()) };
+        if let Err(mut denial) = verdict {
+            // The client's sidecar would take these headers for the word of this proxy.
+            let is_of_mesh = |name: &[u8]| name.to_ascii_lowercase().starts_with(mesh_headers::PREFIX.as_bytes());
+            denial.response.headers.retain(|name, _| !is_of_mesh(name));
+            // The filters of the route change the response to a denied request too.
+            let text = HeadText::new(&request.head);
+            let head = text.at(self.worker, arrival.scheme, arrival.port);
+            self.applicable = self.chain.applicable(&Call { head, arrival, route });
+            return Some(Outcome::local(denial.response, denial.flag));
         }
         let head = Rc::clone(&request.head);
         let text = HeadText::new(&head);
@@ -160,7 +162,8 @@ impl<'a> ActiveFilters<'a> {
         if let Some(refusal) = self.limit(&call, &head).await {
             return Some(refusal);
         }
-        self.compression = Compression::begin(compressors(&self.applicable), request);
+        let accepted = self.scripts.as_ref().and_then(|scripts| scripts.decompression.accepted.as_deref());
+        self.compression = Compression::begin(compressors(&self.applicable), accepted, request);
         self.change_request(request, record, |level| level > Level::Listener);
         self.forwarded_at = self.scripts.is_some().then(Instant::now);
         // A later patch replaces an earlier one, or is inserted before it.
@@ -170,6 +173,28 @@ impl<'a> ActiveFilters<'a> {
             }
             _ => None,
         })
+    }
+
+    /// Makes the checks that the final route asks for, and that the request has not passed as a step.
+    async fn check_route(
+        &mut self,
+        route: RouteId<'_>,
+        request: &mut Request,
+        record: &Record,
+    ) -> Result<(), Box<Denial>> {
+        let position = Position { chain: self.chain, arrival: self.arrival, route };
+        if let Some(scripts) = self.scripts.as_deref_mut() {
+            for authentication in &mut scripts.authentications {
+                let payloads = authentication.verify(self.worker, position, request).await?;
+                scripts.context.payloads.borrow_mut().extend(payloads);
+            }
+        }
+        if self.chain.has_authorizers {
+            let context = self.scripts.as_ref().map(|scripts| &*scripts.context);
+            let authorization = self.authorization.get_or_insert_with(|| Authorization::anonymous(record));
+            authorization.ask(self.worker, position, Due::All, context, request, record).await?;
+        }
+        Ok(())
     }
 
     /// Returns true if a filter asks for the translation of gRPC-Web.

@@ -50,6 +50,7 @@ impl<'a> Filtering<'a> {
             target_port,
             caller: caller.client.identity.as_ref(),
             client: None,
+            gateway: None,
         };
         Some(Box::new(Self { worker, chain, arrival, service, earlier: Earlier::default() }))
     }

@@ -179,15 +179,17 @@ impl Connection {
         let client = original_client.unwrap_or(self.peer.address);
         let (host, _) = split_authority(head.headers.text_of("host"));
         let found = self.routes(&table, host);
+        let gateway = chain.as_ref().filter(|chain| chain.needs_gateway).and_then(|_| self.gateway(&table));
         // Other filters have nothing to do before the policies, so their requests save the allocations.
-        let chain = chain.filter(|chain| chain.has_authorizers || chain.has_scripts());
+        let chain = chain.filter(|chain| chain.has_authorizers || chain.has_ordered_steps);
         let filtering = chain.map(|chain| self.filtering(chain, &table, host));
         // A slow request must keep only its own routes in memory.
         drop(table);
         let hosts = hosts_in(&found);
         let tables = tables_of(hosts, scheme);
         let port = hosts.and_then(<[_]>::first).map_or(self.address.1, |host| host.port);
-        let routing = Routing { tables: &tables, port, scheme, client: Some(client), claims: None };
+        let routing =
+            Routing { tables: &tables, port, scheme, client: Some(client), claims: None, gateway: gateway.as_deref() };
         let mut info = RequestInfo::begin(&self.worker, Rc::clone(&self.downstream), &mut request);
         info.translates_grpc_web = hosts.and_then(<[_]>::first).is_some_and(|host| host.grpc_web);
         info.forwarded_client = (client != self.peer.address).then_some(client);

@@ -30,6 +30,10 @@ impl<'a> Tokens<'a> {
         Ok(Self(tokens))
     }
 
+    pub(super) fn into_vec(self) -> Vec<(&'a Place, Arc<Verified>)> {
+        self.0
+    }
+
     pub(super) fn claims(&self) -> Vec<Arc<Claims>> {
         self.0.iter().map(|(_, token)| Arc::clone(&token.claims)).collect()
     }

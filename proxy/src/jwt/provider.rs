@@ -11,6 +11,9 @@ use serde_json::Value;
 
 use super::{Rejection, keys::Keys, location::with_hyphens, token::Token};
 
+/// Seconds by which the clocks of issuer and proxy may differ, as in Envoy.
+const DEFAULT_CLOCK_SKEW: u32 = 60;
+
 /// A rule with its keys.
 #[derive(Clone)]
 pub(super) struct Provider {
@@ -51,7 +54,8 @@ impl Provider {
 
     /// Checks a token of this issuer, in Envoy's order.
     pub(super) fn verify(&self, token: &Token<'_>, now: Option<u64>) -> Result<Verified, Rejection> {
-        let validity = token.validity.clone();
+        let skew = u64::from(self.rule.clock_skew.unwrap_or(DEFAULT_CLOCK_SKEW));
+        let validity = token.validity.start().saturating_sub(skew)..=token.validity.end().saturating_add(skew);
         match now {
             Some(now) if now < *validity.start() => return Err(Rejection::NotYetValid),
             Some(now) if now > *validity.end() => return Err(Rejection::Expired),
@@ -67,8 +71,12 @@ impl Provider {
     }
 
     fn headers(&self, token: &Token<'_>) -> Vec<(String, String)> {
-        let JwtRule { payload_header, claim_headers, .. } = &*self.rule;
-        let payload = payload_header.clone().map(|name| (name, String::from_utf8_lossy(token.encoded_payload).into()));
+        let JwtRule { payload_header, claim_headers, pads_payload, .. } = &*self.rule;
+        let payload = payload_header.clone().map(|name| {
+            let encoded = String::from_utf8_lossy(token.encoded_payload).into_owned();
+            let padding = if *pads_payload { encoded.len().next_multiple_of(4) - encoded.len() } else { 0 };
+            (name, encoded + &"=".repeat(padding))
+        });
         let value = |name: &str| header_value(dotted_claim(&token.payload, name)?);
         let claims = claim_headers.iter().filter_map(|one| Some((one.header.clone(), value(&one.claim)?)));
         payload.into_iter().chain(claims).collect()

@@ -52,3 +52,9 @@ pub enum Rejection {
     #[error("Jwts of one issuer have different subjects")]
     SeveralSubjects,
 }
+
+impl Rejection {
+    pub(crate) fn status(self) -> u16 {
+        if self == Self::Audience { 403 } else { 401 }
+    }
+}

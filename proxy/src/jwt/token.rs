@@ -15,9 +15,6 @@ use serde_json::{Map, Value};
 
 use super::{Rejection, signature::Algorithm};
 
-/// Seconds by which the clocks of issuer and proxy may differ, as in Envoy.
-const CLOCK_SKEW: u64 = 60;
-
 pub(super) type Object = Map<String, Value>;
 
 /// A well-formed token.
@@ -27,7 +24,7 @@ pub(super) struct Token<'a> {
     pub(super) key_id: String,
     pub(super) payload: Object,
     pub(super) encoded_payload: &'a [u8],
-    /// The seconds since 1970 in which it is accepted.
+    /// The seconds since 1970 in which it is valid by the clock of its issuer.
     pub(super) validity: RangeInclusive<u64>,
     pub(super) signed: &'a [u8],
     pub(super) signature: Vec<u8>,
@@ -77,7 +74,7 @@ fn check_claims(payload: &Object) -> Result<RangeInclusive<u64>, Rejection> {
     if !audiences(payload).iter().all(Value::is_string) {
         return Err(Rejection::Claim("aud", "a string or string list"));
     }
-    Ok(first.saturating_sub(CLOCK_SKEW)..=last.saturating_add(CLOCK_SKEW))
+    Ok(first..=last)
 }
 
 fn seconds(payload: &Object, name: &'static str) -> Result<Option<u64>, Rejection> {

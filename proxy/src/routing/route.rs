@@ -51,15 +51,17 @@ pub(crate) struct Routing<'a> {
     pub(crate) client: Option<IpAddr>,
     /// The claims of the token that an ingress has verified.
     pub(crate) claims: Option<&'a Claims>,
+    /// The Istio Gateway whose server has terminated TLS, if a filter depends on it.
+    pub(crate) gateway: Option<&'a str>,
 }
 
 impl<'a> Routing<'a> {
     /// Tells filters how the request arrived.
     pub(crate) fn arrival(&self, called: Option<Called<'a>>) -> Arrival<'a> {
-        let Self { port, scheme, client, .. } = *self;
+        let Self { port, scheme, client, gateway, .. } = *self;
         let direction = if called.is_some() { Direction::Outbound } else { Direction::Ingress };
         let service = called.map(|called| &*called.state.destination_service(HostScope::Cluster).host);
-        Arrival { direction, scheme, service, port, target_port: port, caller: None, client }
+        Arrival { direction, scheme, service, port, target_port: port, caller: None, client, gateway }
     }
 }
 

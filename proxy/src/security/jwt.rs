@@ -9,9 +9,8 @@ use crate::{jwt::Rejection, protocol::local_reply::local_reply, telemetry::head:
 const MAX_REALM_TARGET: usize = 256;
 
 /// Returns the denial, with a challenge (RFC 6750, 3).
-pub(super) fn denial(rejection: Rejection, request: &RequestHead, scheme: &str) -> Denial {
-    let status = if rejection == Rejection::Audience { 403 } else { 401 };
-    let mut response = local_reply(request, status, None, rejection.to_string().as_bytes());
+pub(crate) fn denial(rejection: Rejection, request: &RequestHead, scheme: &str) -> Denial {
+    let mut response = local_reply(request, rejection.status(), None, rejection.to_string().as_bytes());
     let target = request.target.path_and_query();
     let target = String::from_utf8_lossy(target.get(..MAX_REALM_TARGET).unwrap_or(target));
     let realm = format!("{scheme}://{}{target}", authority(request)).replace('\\', "\\\\").replace('"', "\\\"");

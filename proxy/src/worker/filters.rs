@@ -11,7 +11,7 @@ use arc_swap::ArcSwapOption;
 use isthmus_core::{
     model::{
         Resource,
-        filter::{Action, Direction, FailureMode, Filter, Sharing},
+        filter::{Action, Direction, FailureMode, Filter, JwtAuthentication, Sharing},
     },
     request::{
         filter::{Chain, Charge},
@@ -30,6 +30,7 @@ use super::script_versions::ScriptVersions;
 use crate::{
     clock::now,
     config::{Config, labels::Labels},
+    jwt::{JwtFilter, KeyStore},
 };
 
 const DIRECTIONS: [Direction; 3] = [Direction::Inbound, Direction::Outbound, Direction::Ingress];
@@ -44,6 +45,8 @@ pub(crate) struct Filters {
     /// In the order of [`DIRECTIONS`].
     chains: [ArcSwapOption<Chain>; 3],
     changes: watch::Sender<()>,
+    /// By the address of their settings, which each of them keeps from being used again.
+    jwt_filters: Mutex<BTreeMap<usize, Arc<JwtFilter>>>,
 }
 
 #[derive(Default)]
@@ -62,6 +65,7 @@ impl Filters {
             script_versions: Arc::default(),
             chains: Default::default(),
             changes: watch::Sender::default(),
+            jwt_filters: Mutex::default(),
         }
     }
 
@@ -107,6 +111,24 @@ impl Filters {
             chain.store((!filters.is_empty()).then(|| Arc::new(Chain::new(filters))));
         }
         self.changes.send_replace(());
+    }
+
+    /// Has the keys of the current `jwt_authn` filters fetched ahead of requests, and drops those of former ones.
+    pub(crate) fn prepare_keys(&self, keys: &KeyStore) {
+        let inputs = self.inputs.lock();
+        let mut current = BTreeMap::new();
+        for filter in &inputs.selected {
+            if let Action::Authenticate(settings) = &filter.action {
+                current.insert(Arc::as_ptr(settings).addr(), self.jwt_filter(settings, keys));
+            }
+        }
+        *self.jwt_filters.lock() = current;
+    }
+
+    /// Returns the keys and caches for a filter of any chain, even of one that was replaced during the request.
+    pub(crate) fn jwt_filter(&self, settings: &Arc<JwtAuthentication>, keys: &KeyStore) -> Arc<JwtFilter> {
+        let mut all = self.jwt_filters.lock();
+        Arc::clone(all.entry(Arc::as_ptr(settings).addr()).or_insert_with(|| Arc::new(JwtFilter::new(settings, keys))))
     }
 
     /// Changes when other filters are in force.

@@ -4,6 +4,7 @@
 pub(super) mod envoy_filter;
 mod process_access;
 pub(super) mod rate_limit;
+mod references;
 mod script_coverage;
 pub(super) mod scripts;
 mod traffic_extension;
@@ -35,6 +36,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let mut namespaces = BTreeMap::<Option<&str>, (Vec<_>, usize)>::new();
     let called_clusters = scripts::quoted_texts(objects.iter().copied());
     let mut with_scripts = vec![];
+    let mut positions = vec![];
     for located in objects {
         let own = located.namespace();
         let (namespace, compiled) = match &located.object.body {
@@ -75,6 +77,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
                     output.script_references.extend(scripts::references(located, &new));
                     with_scripts.push((located, namespace, new.clone()));
                 }
+                positions.push((located, namespace, filters.len()..filters.len() + new.len()));
                 filters.extend(new);
                 None
             }
@@ -86,6 +89,11 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             output.findings.push(located.finding(Kind::FullyInvalid, field, reason));
         }
     }
+    let accepted: Vec<_> = positions
+        .into_iter()
+        .filter_map(|(located, namespace, range)| Some((located, namespaces.get(&namespace)?.0.get(range)?)))
+        .collect();
+    references::report(&accepted, sources.objects, &mut output.findings);
     scripts::report_unknown_names(&with_scripts, &mut output.findings);
     for (namespace, (filters, _)) in namespaces.into_iter().filter(|(_, (filters, _))| !filters.is_empty()) {
         output.resources.push(Resource::Filters(Filters::new(namespace.map(Into::into), filters)));

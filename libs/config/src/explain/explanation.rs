@@ -88,6 +88,8 @@ pub(super) struct Explainer<'a> {
     pub(super) scope: HostScope,
     /// The host of the service that was called, at a sidecar.
     pub(super) called: Option<String>,
+    /// The Istio Gateway whose server terminates TLS, at an ingress.
+    pub(super) gateway: Option<String>,
     pub(super) explanation: Explanation,
 }
 
@@ -101,6 +103,7 @@ impl<'a> Explainer<'a> {
             forwarded,
             scope: HostScope::ClusterSet,
             called: None,
+            gateway: None,
             explanation: Explanation::default(),
         }
     }
@@ -121,7 +124,13 @@ impl<'a> Explainer<'a> {
 
     /// Names the filters of a request. Returns false if one of them answers it.
     pub(super) fn passes_filters(&mut self, head: RequestHead<'_>, name: &str, origin: &str) -> bool {
-        let all = filters::applicable(self.view, self.called.as_deref(), head, RouteId { name, origin, table: "" });
+        let all = filters::applicable(
+            self.view,
+            self.called.as_deref(),
+            self.gateway.as_deref(),
+            head,
+            RouteId { name, origin, table: "" },
+        );
         all.iter().for_each(|filter| self.step("filter", &filter.origin, filters::describe(&filter.action)));
         !all.iter().any(|filter| matches!(filter.action, Action::Respond(_)))
     }

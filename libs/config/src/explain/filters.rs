@@ -17,12 +17,13 @@ use super::view::ProxyView;
 pub(super) fn applicable<'a>(
     view: &'a ProxyView,
     service: Option<&str>,
+    gateway: Option<&str>,
     head: RequestHead<'_>,
     route: RouteId<'_>,
 ) -> Vec<&'a Filter> {
     let direction = if service.is_some() { Direction::Outbound } else { Direction::Ingress };
     let RequestHead { scheme, port, source, .. } = head;
-    let arrival = Arrival { direction, service, scheme, port, target_port: port, caller: None, client: None };
+    let arrival = Arrival { direction, service, scheme, port, target_port: port, caller: None, client: None, gateway };
     let of_namespace = |namespace| match view.resource(&Filters::key(namespace)) {
         Some(Resource::Filters(all)) => all.current().collect(),
         _ => vec![],
@@ -57,6 +58,12 @@ pub(super) fn describe(action: &Action) -> String {
         Action::Compress(own) => {
             format!("compresses the response with {}, as the filter {}", own.coding.token(), own.name)
         }
+        Action::Decompress(own) => format!("decompresses {}, as the filter {}", own.coding.token(), own.name),
+        Action::Authenticate(own) => format!("verifies the tokens that it requires, as the filter {}", own.name),
+        Action::RouteRequirement(own) => match &own.requirement {
+            Some(requirement) => format!("gives the filter {} the requirement {requirement}", own.name),
+            None => format!("makes the filter {} require no token", own.name),
+        },
         Action::Script(own) => format!("runs a Lua script, as the filter {}", own.name),
         Action::RouteScript(own) => format!("gives the filter {} the script or context of this route", own.name),
         Action::Cluster(own) => format!("lets scripts call {}:{} as {}", own.host, own.port, own.name),

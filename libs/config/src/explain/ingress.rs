@@ -57,6 +57,7 @@ fn request(explainer: &mut Explainer<'_>, listener: &Listener, port: u16, handsh
         explainer.step("path", "", format!("normalised to {target}"));
     }
     explainer.routed.target = target.into();
+    explainer.gateway = listener.gateway(&call.host).map(|name| name.to_string());
     if !is_admitted(explainer, port, true) {
         return;
     }

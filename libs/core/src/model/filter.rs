@@ -2,24 +2,30 @@
 //! of authorizers, scripts and compression. RateLimits, EnvoyFilters and TrafficExtensions compile to filters.
 
 mod access_log;
+mod authentication;
 mod compressor;
 mod connection;
+mod decompressor;
 mod limit;
+mod metadata;
 mod protocol;
 mod script;
 
-use std::{collections::BTreeMap, ops::RangeInclusive};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     access_log::AccessLog,
+    authentication::{JwtAuthentication, JwtRequirement, RequirementRule, RouteRequirement},
     compressor::{Coding, Compressor, EtagHandling},
     connection::{ConnectionSettings, ProxyHeader},
+    decompressor::{DecompressionMode, Decompressor},
     limit::{
         Bucket, Descriptor, DescriptorEntry, DescriptorRule, FailureMode, GlobalLimit, Limit, LocalLimit, QuotaHeaders,
         Rejection, Sharing,
     },
+    metadata::{JWT_METADATA, MetadataMatch, ValueMatch},
     protocol::{HttpOptions, ProtocolOptions, SIGNATURE_ALGORITHMS, TlsOptions, Underscores},
     script::{AddedCluster, ExtensionPhase, Placement, RouteScript, RouteSource, Script, ScriptLimits},
 };
@@ -122,6 +128,9 @@ pub enum Level {
     Route,
 }
 
+/// The name that Istio reserves for all sidecars among the names of Gateways.
+pub const SIDECAR_GATEWAY: &str = "mesh";
+
 /// A property of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -149,6 +158,9 @@ pub enum Property {
     Caller,
     /// The IP address of the client.
     ClientAddress,
+    /// At an ingress, `namespace/name` of the Istio Gateway whose server has terminated TLS. At a sidecar,
+    /// [`SIDECAR_GATEWAY`]. Since wire version 3.
+    Gateway,
 }
 
 /// A condition on a request.
@@ -200,13 +212,19 @@ pub enum Action {
     Authorize(Box<ExternalAuthorization>),
     /// Compresses the response.
     Compress(Compressor),
+    /// Decompresses the request and the response. Since wire version 3.
+    Decompress(Decompressor),
+    /// Verifies tokens. Since wire version 3.
+    Authenticate(Arc<JwtAuthentication>),
+    /// Says which tokens the requests of a route need. Since wire version 3.
+    RouteRequirement(RouteRequirement),
     /// Runs a Lua script.
     Script(Box<Script>),
     /// Gives a Lua filter other code or a context.
     RouteScript(Box<RouteScript>),
     /// Names a server for scripts.
     Cluster(AddedCluster),
-    /// Turns an authorizer, a compressor or a script on or off.
+    /// Turns an inserted filter on or off.
     Switch(Switch),
     /// Gives a request without `x-request-id` that header.
     RequestId {
@@ -255,6 +273,19 @@ impl Action {
         matches!(self, Self::Protocol { .. } | Self::AccessLog { .. })
     }
 
+    /// Returns the code of its scripts.
+    pub fn sources(&self) -> impl Iterator<Item = &str> {
+        let sources: Vec<_> = match self {
+            Self::Script(own) => own.source.iter().chain(own.named_sources.values()).collect(),
+            Self::RouteScript(own) => match &own.source {
+                Some(RouteSource::Inline(source)) => vec![source],
+                _ => vec![],
+            },
+            _ => vec![],
+        };
+        sources.into_iter().map(|source| &**source)
+    }
+
     /// Returns true if it has code, or tells code what to do or whom to call.
     #[must_use]
     pub fn is_of_scripts(&self) -> bool {
@@ -274,6 +305,9 @@ pub struct ExternalAuthorization {
     /// Where it stands among scripts.
     #[serde(default)]
     pub placement: Placement,
+    /// It is asked only about requests with such metadata. A proxy before wire version 3 asks about all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled_by: Option<MetadataMatch>,
 }
 
 /// Turns a filter on or off for the requests that meet the conditions.

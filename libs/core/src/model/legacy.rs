@@ -4,7 +4,7 @@
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{
-    filter::{Action, Filter, Filters},
+    filter::{Action, Filter, Filters, Property},
     security::{
         PeerPolicy, Security, Settings, Targeted,
         authorization::AuthorizationPolicy,
@@ -24,15 +24,15 @@ pub struct SplitFilters {
     /// The other filters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub newer_filters: Vec<Filter>,
+    /// All filters, if the two lists lack some of them. Only a proxy of wire version 3 reads them, from its cache.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    complete: Vec<Filter>,
 }
 
 impl From<&Filters> for SplitFilters {
     fn from(all: &Filters) -> Self {
-        // Release 0.3.0 refuses the whole resource for an action that it does not know.
-        let known =
-            all.iter().filter(|filter| !matches!(filter.action, Action::Protocol { .. } | Action::AccessLog { .. }));
-        let (mut filters, newer_filters): (Vec<_>, Vec<_>) =
-            known.cloned().partition(|filter| is_in_version_1(&filter.action));
+        let known = all.iter().filter_map(in_version_2);
+        let (mut filters, newer_filters): (Vec<_>, Vec<_>) = known.partition(|filter| is_in_version_1(&filter.action));
         // Release 0.2.0 cannot ask an authorizer. It denies the requests, unless they may pass when the authorizer fails.
         for filter in &newer_filters {
             if let Action::Authorize(own) = &filter.action
@@ -41,8 +41,42 @@ impl From<&Filters> for SplitFilters {
                 filters.push(Filter { action: Action::deny(), is_fallback: true, ..filter.clone() });
             }
         }
-        Self { namespace: all.namespace.clone(), filters, newer_filters }
+        let complete = if all.iter().any(needs_version_3) { all.iter().cloned().collect() } else { vec![] };
+        Self { namespace: all.namespace.clone(), filters, newer_filters, complete }
     }
+}
+
+/// Release 0.3.0 refuses the whole resource for an action or a property that it does not know.
+fn needs_version_3(filter: &Filter) -> bool {
+    let has_new_action = matches!(
+        filter.action,
+        Action::Protocol { .. }
+            | Action::AccessLog { .. }
+            | Action::Decompress(_)
+            | Action::Authenticate(_)
+            | Action::RouteRequirement(_)
+    );
+    has_new_action || filter.conditions.iter().any(|condition| condition.property == Property::Gateway)
+}
+
+/// Returns what release 0.3.0 gets for a filter. A restriction for one Gateway applies to all, and an exemption to none.
+fn in_version_2(filter: &Filter) -> Option<Filter> {
+    if !needs_version_3(filter) {
+        return Some(filter.clone());
+    }
+    let action = match &filter.action {
+        Action::Authenticate(_) => Action::deny(),
+        // The script may be a guard, but at other Gateways it could replace one.
+        Action::RouteScript(own) if own.source.is_some() => Action::deny(),
+        Action::Switch(own) if own.is_enabled => filter.action.clone(),
+        Action::Respond(own) if own.status >= 400 => filter.action.clone(),
+        Action::RequestHeaders(own) if !own.operations.remove.is_empty() => filter.action.clone(),
+        Action::LocalLimit(_) | Action::Describe(_) => filter.action.clone(),
+        _ => return None,
+    };
+    let mut older = Filter { action, ..filter.clone() };
+    older.conditions.retain(|condition| condition.property != Property::Gateway);
+    Some(older)
 }
 
 fn is_in_version_1(action: &Action) -> bool {
@@ -61,7 +95,10 @@ fn is_in_version_1(action: &Action) -> bool {
 
 impl<'de> Deserialize<'de> for Filters {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let SplitFilters { namespace, mut filters, newer_filters } = SplitFilters::deserialize(deserializer)?;
+        let SplitFilters { namespace, mut filters, newer_filters, complete } = SplitFilters::deserialize(deserializer)?;
+        if !complete.is_empty() {
+            return Ok(Self::new(namespace, complete));
+        }
         filters.retain(|filter| !(filter.is_fallback && filter.action == Action::deny()));
         filters.extend(newer_filters);
         Ok(Self::new(namespace, filters))

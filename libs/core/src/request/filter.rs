@@ -1,15 +1,19 @@
 //! The filters that apply to a request, and what they want of it.
 
 mod charge;
+mod metadata;
 mod order;
+mod requirements;
 mod switches;
 
 use std::{borrow::Cow, cmp::Reverse, net::IpAddr};
 
 pub use self::{
     charge::{Charge, charges, descriptors},
+    metadata::unset_namespaces,
     order::{Phase, Step},
-    switches::{Code, authorizers, code, compressors},
+    requirements::{Requirements, requirements, rule_requirements},
+    switches::{Code, authorizers, code, compressors, is_turned_on},
 };
 use super::{
     headers::Formats,
@@ -22,7 +26,7 @@ use crate::{
         HeaderOperations,
         filter::{
             Action, BodyFormat, Condition, ConnectionSettings, Direction, Filter, Property, ProtocolOptions,
-            ReplyMapper,
+            ReplyMapper, SIDECAR_GATEWAY,
         },
         ingress::Normalization,
     },
@@ -39,8 +43,13 @@ pub struct Chain {
     pub formats: Formats,
     /// True if one of them asks an authorizer.
     pub has_authorizers: bool,
-    /// The scripts and authorizers that run before routing, in their order.
+    /// The filters that run before routing, in their order.
     pub steps: Vec<Step>,
+    /// True if some steps pass data to each other: scripts, checks of tokens, decompressors, and authorizers that wait for
+    /// metadata.
+    pub has_ordered_steps: bool,
+    /// True if a filter has a condition on [`Property::Gateway`].
+    pub needs_gateway: bool,
     /// True if a step depends on the route. Otherwise the route need not be chosen before each of them.
     pub steps_need_route: bool,
     /// The filters for whole connections, in their order.
@@ -58,9 +67,25 @@ impl Chain {
         let formats = Formats::new(filters.iter().filter_map(header_operations));
         let has_authorizers = filters.iter().any(|filter| matches!(filter.action, Action::Authorize(_)));
         let has_scripts = filters.iter().any(|filter| matches!(filter.action, Action::Script(_)));
+        metadata::enable_unreachable_authorizers(&mut filters);
         let steps = order::steps(&filters);
+        let has_ordered_steps = filters.iter().any(|filter| order::is_ordered(&filter.action));
+        let needs_gateway = filters
+            .iter()
+            .flat_map(|filter| &filter.conditions)
+            .any(|condition| condition.property == Property::Gateway);
         let steps_need_route = filters.iter().any(|filter| depends_on_route(&filter.action));
-        Self { filters, formats, has_authorizers, steps, steps_need_route, of_connections, has_scripts }
+        Self {
+            filters,
+            formats,
+            has_authorizers,
+            steps,
+            has_ordered_steps,
+            needs_gateway,
+            steps_need_route,
+            of_connections,
+            has_scripts,
+        }
     }
 
     /// Returns true if one of the filters is a script.
@@ -116,7 +141,7 @@ impl Chain {
 fn depends_on_route(action: &Action) -> bool {
     match action {
         Action::Script(own) => own.source.iter().any(|source| source.contains("routeName")),
-        _ => matches!(action, Action::Switch(_) | Action::RouteScript(_)),
+        _ => matches!(action, Action::Switch(_) | Action::RouteScript(_) | Action::RouteRequirement(_)),
     }
 }
 
@@ -165,6 +190,8 @@ pub struct Arrival<'a> {
     pub caller: Option<&'a SpiffeId>,
     /// The address of the client.
     pub client: Option<IpAddr>,
+    /// The Gateway at an ingress. See [`Property::Gateway`].
+    pub gateway: Option<&'a str>,
 }
 
 /// What tells the route of a request from others.
@@ -221,6 +248,8 @@ impl<'a> Call<'a> {
             Property::RouteName => route.name.into(),
             Property::Route => route.origin.into(),
             Property::RouteTable => arrival.service.unwrap_or(route.table).into(),
+            Property::Gateway if arrival.direction == Direction::Ingress => arrival.gateway?.into(),
+            Property::Gateway => SIDECAR_GATEWAY.into(),
             Property::Caller => arrival.caller?.to_string().into(),
             Property::ClientAddress => arrival.client?.to_canonical().to_string().into(),
         })

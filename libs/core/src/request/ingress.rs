@@ -89,6 +89,13 @@ impl Listener {
         Some((index, &**self.servers.get(index)?))
     }
 
+    /// Returns `namespace/name` of the Istio Gateway that takes TLS connections with this server name. Servers without TLS
+    /// share their routes among Gateways, so Istio lets no patch name their Gateway.
+    #[must_use]
+    pub fn gateway(&self, server_name: &str) -> Option<&Arc<str>> {
+        self.server(server_name)?.1.gateway.as_ref()
+    }
+
     /// Returns the routes to try for a request to `host`, which has no port. `handshake` is the position of the server
     /// that terminated TLS.
     ///

@@ -15,6 +15,7 @@ use isthmus_core::{
 use isthmus_http::{Body, Headers, Request, body::Length};
 
 use crate::{
+    filters::scripts::Context,
     protocol::headers::HeadText,
     security::{self, Client, Denial, ResponseHeaders},
     telemetry::Record,
@@ -107,6 +108,7 @@ impl Authorization {
         worker: &Rc<Worker>,
         position: Position<'_>,
         due: Due<'_>,
+        context: Option<&Context>,
         request: &mut Request,
         record: &Record,
     ) -> Result<(), Box<Denial>> {
@@ -121,7 +123,7 @@ impl Authorization {
                 Due::Only(authorizer) => std::ptr::eq(own, authorizer),
                 Due::All => true,
             };
-            if is_due && !self.passed.iter().any(|passed| passed == origin) {
+            if is_due && is_enabled(own, context) && !self.passed.iter().any(|passed| passed == origin) {
                 let headers = security::ask(worker, &own.authorizer, &self.connection, request, record).await?;
                 self.response_headers.push(headers);
                 self.passed.push(origin.to_owned());
@@ -129,6 +131,13 @@ impl Authorization {
         }
         Ok(())
     }
+}
+
+/// Returns true unless the authorizer waits for metadata that the request lacks.
+fn is_enabled(authorizer: &ExternalAuthorization, context: Option<&Context>) -> bool {
+    // Without a context, the filters have changed during the request, and no script had the chance to set the metadata.
+    let Some((condition, context)) = authorizer.enabled_by.as_ref().zip(context) else { return true };
+    condition.matches(context.dynamic_metadata(Some(&condition.namespace)).as_ref())
 }
 
 impl Position<'_> {

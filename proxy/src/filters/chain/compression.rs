@@ -14,7 +14,7 @@ use isthmus_http::{Body, Headers, Method, Request, Response, StatusCode, body::L
 use self::encoder::Encoder;
 use crate::{protocol::mesh_headers::RESPONSE_FLAGS, telemetry::head::is_grpc};
 
-const ACCEPT_ENCODING: &str = "accept-encoding";
+pub(super) const ACCEPT_ENCODING: &str = "accept-encoding";
 
 /// What is kept of a request to compress its response.
 pub(super) struct Compression<'a> {
@@ -25,12 +25,16 @@ pub(super) struct Compression<'a> {
 
 impl<'a> Compression<'a> {
     /// Notes what the client accepts. `None`: there is no compressor, or the request may become a tunnel.
-    pub(super) fn begin(compressors: Vec<&'a Compressor>, request: &mut Request) -> Option<Self> {
+    /// `accepted` is the client's `accept-encoding`, if a decompressor has changed that header.
+    pub(super) fn begin(
+        compressors: Vec<&'a Compressor>,
+        accepted: Option<&str>,
+        request: &mut Request,
+    ) -> Option<Self> {
         if compressors.is_empty() || request.head.method == Method::CONNECT {
             return None;
         }
-        let values: Vec<_> = request.head.headers.values_of(ACCEPT_ENCODING).map(String::from_utf8_lossy).collect();
-        let accept_encoding = values.join(",");
+        let accept_encoding = accepted.map_or_else(|| joined(&request.head.headers, ACCEPT_ENCODING), str::to_owned);
         if compressors.iter().any(|compressor| compressor.removes_accept_encoding) {
             Rc::make_mut(&mut request.head).headers.remove(ACCEPT_ENCODING);
         }
@@ -93,8 +97,14 @@ fn may_transform(response: &Response) -> bool {
         && !headers.contains(RESPONSE_FLAGS)
 }
 
+/// Returns all lines of a header as one list.
+pub(super) fn joined(headers: &Headers, name: &str) -> String {
+    let values: Vec<_> = headers.values_of(name).map(String::from_utf8_lossy).collect();
+    values.join(",")
+}
+
 /// Returns true if a header with a list has this item, in any letter case.
-fn has_item(headers: &Headers, name: &str, item: &str) -> bool {
+pub(super) fn has_item(headers: &Headers, name: &str, item: &str) -> bool {
     let mut items = headers.values_of(name).flat_map(|value| value.split(|byte| *byte == b','));
     items.any(|own| own.trim_ascii().eq_ignore_ascii_case(item.as_bytes()))
 }

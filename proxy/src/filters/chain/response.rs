@@ -16,7 +16,7 @@ use isthmus_core::{
 use isthmus_http::{Body, Response, body::Frame};
 use isthmus_lua::Callback;
 
-use super::{ActiveFilters, applies};
+use super::{ActiveFilters, applies, authentication::Authentication, decompression::Decompression};
 use crate::{
     filters::scripts::{self, Selected},
     protocol::{
@@ -40,6 +40,8 @@ impl ActiveFilters<'_> {
         record: &mut Record,
         began: Instant,
     ) {
+        let is_refused = self.scripts.as_ref().is_some_and(|scripts| scripts.refuse_bad_body(response, record));
+        let is_local = is_local || is_refused;
         self.change_response(response, is_local, record);
         if let Some(scripts) = &self.scripts {
             let pending = Pending::new(self.worker, record, began);
@@ -89,10 +91,12 @@ impl ActiveFilters<'_> {
     }
 }
 
-/// The scripts that see the response.
+/// The scripts that see the response, and what the other ordered steps have left for later stages.
 pub(super) struct ResponseScripts {
     pub(super) context: Rc<scripts::Context>,
     pub(super) selected: Vec<Selected>,
+    pub(super) authentications: Vec<Authentication>,
+    pub(super) decompression: Decompression,
     pub(super) is_at_ingress: bool,
 }
 
@@ -102,6 +106,17 @@ impl ResponseScripts {
         record.details.script_metadata = Some(Rc::clone(&self.context.metadata));
     }
 
+    /// Replaces the response to a request whose body could not be decompressed. The next hop saw only that the body broke
+    /// off. Returns true if that is so.
+    fn refuse_bad_body(&self, response: &mut Response, record: &mut Record) -> bool {
+        let Some(refusal) = self.decompression.refusal(&self.context.request) else { return false };
+        *response = refusal.response;
+        record.code = response.status.as_u16();
+        record.flag = None;
+        record.details.failure = Some(refusal.details.as_str().into());
+        true
+    }
+
     async fn run(&self, response: &mut Response, service_time: Option<Duration>) {
         let is_read = self.selected.iter().any(|script| script.program.may_define(Callback::Response));
         let service_time = service_time.filter(|_| is_read && !response.headers.contains(SERVICE_TIME));
@@ -109,13 +124,15 @@ impl ResponseScripts {
         if let Some(millis) = &millis {
             response.headers.append(SERVICE_TIME, millis.as_bytes());
         }
-        for script in self.selected.iter().rev() {
+        for (index, script) in self.selected.iter().enumerate().rev() {
+            self.decompression.on_response(index + 1, &self.context.request, response);
             let has_other_body = scripts::on_response(&self.context, script, response).await;
             // By this header the ingress would replace the script's page with its own text for the error.
             if has_other_body && self.is_at_ingress {
                 response.headers.remove(RESPONSE_FLAGS);
             }
         }
+        self.decompression.on_response(0, &self.context.request, response);
         // A client gets the same headers with and without scripts, unless a script has changed them.
         if millis.is_some_and(|millis| response.headers.text_of(SERVICE_TIME) == millis) {
             response.headers.remove(SERVICE_TIME);

@@ -4,10 +4,10 @@ use std::{rc::Rc, sync::Arc};
 
 use futures_util::future::LocalBoxFuture;
 use isthmus_core::{
-    model::filter::{Action, Direction, Script, ScriptLimits},
+    model::filter::{Action, Decompressor, Direction, JwtAuthentication, Script, ScriptLimits},
     request::{
         authorization::Claims,
-        filter::{Arrival, Chain, Phase, RouteId, Step, code},
+        filter::{Arrival, Chain, Phase, RouteId, Step, code, is_turned_on},
     },
     telemetry::trace_context::request_id,
 };
@@ -15,7 +15,9 @@ use isthmus_http::{Request, RequestHead};
 
 use super::{
     Earlier,
+    authentication::Authentication,
     authorization::{Authorization, Due, Position, decline_tunnel},
+    decompression::Decompression,
     response::ResponseScripts,
     with_addresses,
 };
@@ -77,12 +79,14 @@ pub(crate) async fn admit(worker: &Rc<Worker>, entry: Entry<'_>, request: &mut R
 struct Progress<'a> {
     worker: &'a Rc<Worker>,
     entry: Entry<'a>,
-    /// `None`: the chain has no scripts.
+    /// `None`: the chain has no ordered steps.
     context: Option<Rc<Context>>,
     authorization: Option<Box<Authorization>>,
     /// The steps that have not been taken.
     steps: &'a [Step],
     selected: Vec<Selected>,
+    authentications: Vec<Authentication>,
+    decompression: Decompression,
     /// True if a script has changed the method, the host or the path since this was last reset.
     has_other_target: bool,
 }
@@ -91,14 +95,24 @@ impl<'a> Progress<'a> {
     fn new(worker: &'a Rc<Worker>, mut entry: Entry<'a>, request: &Request) -> Self {
         let chain = entry.chain;
         let scheme = entry.connection.map_or("http", |connection| connection.scheme);
-        let context = chain.has_scripts().then(|| Context::new(worker, chain, &request.head, scheme, entry.record));
+        let context = chain.has_ordered_steps.then(|| Context::new(worker, chain, &request.head, scheme, entry.record));
         let connection = entry.connection.filter(|_| chain.has_authorizers);
         let authorization =
             connection.map(|connection| Authorization::new(connection.clone(), entry.virtual_host.take()));
-        if chain.has_authorizers || chain.has_scripts() {
+        if chain.has_authorizers || chain.has_ordered_steps {
             entry.arrival = with_addresses(entry.arrival, entry.record);
         }
-        Self { worker, entry, context, authorization, steps: &chain.steps, selected: vec![], has_other_target: false }
+        Self {
+            worker,
+            entry,
+            context,
+            authorization,
+            steps: &chain.steps,
+            selected: vec![],
+            authentications: vec![],
+            decompression: Decompression::default(),
+            has_other_target: false,
+        }
     }
 
     async fn run(&mut self, request: &mut Request) -> Result<Option<Permit>, Box<Denial>> {
@@ -138,7 +152,13 @@ impl<'a> Progress<'a> {
             }
         }
         let is_at_ingress = self.entry.arrival.direction == Direction::Ingress;
-        let scripts = self.context.map(|context| ResponseScripts { context, selected: self.selected, is_at_ingress });
+        let scripts = self.context.map(|context| ResponseScripts {
+            context,
+            selected: self.selected,
+            authentications: self.authentications,
+            decompression: self.decompression,
+            is_at_ingress,
+        });
         Earlier { authorization: self.authorization, scripts: scripts.map(Box::new) }
     }
 
@@ -148,17 +168,52 @@ impl<'a> Progress<'a> {
             self.steps = later;
             match chain.filters.get(step.filter).map(|filter| &filter.action) {
                 Some(Action::Script(script)) => self.run_script(step.filter, script, request).await?,
+                Some(Action::Authenticate(settings)) if self.applies(step.filter, request) => {
+                    Box::pin(self.authenticate(settings, request)).await?;
+                }
+                Some(Action::Decompress(settings)) if self.applies(step.filter, request) => {
+                    self.decompress(settings, request)?
+                }
                 Some(Action::Authorize(authorizer)) => {
                     let location = self.locate(&request.head);
                     let position = self.position(&location);
                     let record = self.entry.record;
                     let authorization = self.authorization.get_or_insert_with(|| Authorization::anonymous(record));
-                    Box::pin(authorization.ask(self.worker, position, Due::Only(authorizer), request, record)).await?;
+                    let due = Due::Only(authorizer);
+                    Box::pin(authorization.ask(self.worker, position, due, self.context.as_deref(), request, record))
+                        .await?;
                 }
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    async fn authenticate(
+        &mut self,
+        settings: &Arc<JwtAuthentication>,
+        request: &mut Request,
+    ) -> Result<(), Box<Denial>> {
+        self.prepare(request)?;
+        let location = self.locate(&request.head);
+        let mut authentication =
+            Authentication::new(settings, self.entry.chain, request, location.virtual_host.clone());
+        let payloads = authentication.verify(self.worker, self.position(&location), request).await?;
+        if let Some(context) = &self.context {
+            context.payloads.borrow_mut().extend(payloads);
+        }
+        if self.entry.chain.steps_need_route {
+            self.authentications.push(authentication);
+        }
+        Ok(())
+    }
+
+    fn decompress(&mut self, settings: &Decompressor, request: &mut Request) -> Result<(), Box<Denial>> {
+        let location = self.locate(&request.head);
+        let is_on = self.position(&location).describe(self.worker, request, |call| {
+            is_turned_on(&settings.name, &self.entry.chain.applicable(call), call, location.virtual_host.as_deref())
+        });
+        if is_on { self.decompression.on_request(settings, self.selected.len(), request) } else { Ok(()) }
     }
 
     async fn run_script(&mut self, filter: usize, script: &Script, request: &mut Request) -> Result<(), Box<Denial>> {
@@ -184,6 +239,9 @@ impl<'a> Progress<'a> {
         if changes.has_other_target {
             self.has_other_target = true;
             self.normalize(request)?;
+            for authentication in &mut self.authentications {
+                authentication.virtual_host = (self.entry.locate)(&request.head).virtual_host;
+            }
             if let Some(authorization) = &mut self.authorization {
                 authorization.retarget((self.entry.locate)(&request.head).virtual_host);
             }
@@ -191,7 +249,7 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    /// Gives the first script the request as Envoy would: with a normalised path, and with an ID.
+    /// Gives a script or a check of tokens the request as Envoy would: with a normalised path, and with an ID.
     fn prepare(&self, request: &mut Request) -> Result<(), Box<Denial>> {
         // An ingress has done this for its routes.
         if self.entry.arrival.direction == Direction::Inbound {

@@ -1,8 +1,9 @@
-//! What all scripts of one request share.
+//! What the scripts and the other ordered filters of one request share.
 
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use isthmus_core::{
+    model::filter::JWT_METADATA,
     request::{claims::Claims, filter::Chain},
     telemetry::attribute::{Attribute, Attributes, CertificateField as Field, Side, Socket, Value as Fact},
 };
@@ -15,9 +16,7 @@ use crate::{
     worker::Worker,
 };
 
-/// The filter under whose name scripts find the claims of a verified token.
-const JWT_FILTER: &str = "envoy.filters.http.jwt_authn";
-/// The key of those claims since Istio 1.22. Before that it was the issuer, and scripts find them under both.
+/// The key of verified claims since Istio 1.22. Before that it was the issuer, and scripts find them under both.
 const PAYLOAD: &str = "payload";
 
 pub(crate) struct Context {
@@ -32,6 +31,8 @@ pub(crate) struct Context {
     pub(crate) route: RefCell<String>,
     /// The claims of the token that is the request's identity, once that is verified.
     pub(crate) claims: RefCell<Option<Arc<Claims>>>,
+    /// The claims that `jwt_authn` filters have verified, with their keys in the metadata.
+    pub(crate) payloads: RefCell<Vec<(String, Arc<Claims>)>>,
     pub(crate) metadata: Rc<ScriptMetadata>,
 }
 
@@ -51,6 +52,7 @@ impl Context {
             record: record.clone(),
             route: RefCell::default(),
             claims: RefCell::default(),
+            payloads: RefCell::default(),
             metadata: Rc::default(),
         })
     }
@@ -85,23 +87,29 @@ impl Context {
 
     /// Returns the metadata of one filter, or of all. What a script has set under the name of the JWT filter is not shown, so
     /// that a later script cannot take it for verified.
-    pub(super) fn dynamic_metadata(&self, filter: Option<&str>) -> Option<Map<String, Value>> {
+    pub(crate) fn dynamic_metadata(&self, filter: Option<&str>) -> Option<Map<String, Value>> {
         match filter {
-            Some(JWT_FILTER) => self.verified_claims(),
+            Some(JWT_METADATA) => self.verified_claims(),
             Some(_) => self.metadata.entries(filter),
             None => {
                 let mut all = self.metadata.entries(None)?;
-                all.remove(JWT_FILTER);
-                all.extend(self.verified_claims().map(|claims| (JWT_FILTER.to_owned(), claims.into())));
+                all.remove(JWT_METADATA);
+                all.extend(self.verified_claims().map(|claims| (JWT_METADATA.to_owned(), claims.into())));
                 Some(all)
             }
         }
     }
 
     fn verified_claims(&self) -> Option<Map<String, Value>> {
-        let claims = self.claims.borrow().clone()?;
-        let keys = std::iter::once(PAYLOAD).chain(claims.text("iss"));
-        Some(keys.map(|key| (key.to_owned(), claims.payload().clone().into())).collect())
+        let mut all = Map::new();
+        for (key, claims) in self.payloads.borrow().iter() {
+            all.entry(key.clone()).or_insert_with(|| claims.payload().clone().into());
+        }
+        if let Some(claims) = &*self.claims.borrow() {
+            let keys = std::iter::once(PAYLOAD).chain(claims.text("iss"));
+            all.extend(keys.map(|key| (key.to_owned(), Value::from(claims.payload().clone()))));
+        }
+        (!all.is_empty()).then_some(all)
     }
 
     /// Returns one of the variables that Istio sets for its proxy. The environment of the process may have secrets.

@@ -49,6 +49,11 @@ impl Connection {
         chain::admit(&self.worker, entry, request).await
     }
 
+    /// Returns the Istio Gateway whose server has terminated TLS. All requests of the connection get its routes.
+    pub(super) fn gateway(&self, table: &Table) -> Option<Arc<str>> {
+        table.ports.get(&self.address)?.listener.gateway(&self.downstream.server_name).cloned()
+    }
+
     /// Returns the name of the virtual host that has the routes for a host.
     fn virtual_host(&self, table: &Table, host: &str) -> Option<String> {
         let listener = &table.ports.get(&self.address)?.listener;

@@ -30,7 +30,7 @@ pub(crate) async fn route_request(
 ) -> RouteOutcome {
     let info = RequestInfo::new(&request);
     let (mut record, _) = info.record(worker, state.destination_service(scope), &worker.shared.no_upstream);
-    let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None };
+    let routing = Routing { tables: &[&state.routes], port, scheme: "http", client: None, claims: None, gateway: None };
     let route = SelectedRoute::new(worker, routing, Some(Called { state, scope }), &request.head);
     route.describe(&mut record);
     RouteOutcome { outcome: route.serve(request, &record, hops).await, route: record.route }

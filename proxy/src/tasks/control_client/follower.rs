@@ -36,6 +36,7 @@ impl Follower {
         // A port is offered only after its policies, and their JWT keys may come from one of the new services.
         let _paused = self.shared.jwt_keys.pause().await;
         self.publish_policies().await;
+        self.shared.filters.prepare_keys(&self.shared.jwt_keys);
         self.publish(snapshot);
         // After the snapshot, in which the connections that a switchover has held find the new cluster.
         let common = &self.shared.config.common;

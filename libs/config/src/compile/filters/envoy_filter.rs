@@ -9,31 +9,37 @@
 //! | `limits` | `local_ratelimit`, `ratelimit` and descriptors |
 //! | `headers`, `header_scripts` | changes of headers, and the scripts that do no more than that |
 //! | `lua` | the Lua filter |
-//! | `placement` | where a script or an authorizer is inserted |
+//! | `placement` | where a filter is inserted |
 //! | `replies` | direct responses and `local_reply_config` |
 //! | `connections` | the PROXY protocol, trusted hops, the request ID and idle timeouts |
 //! | `http_options`, `transport` | the options of HTTP, and those of TLS and TCP |
 //! | `access_logs` | `access_log` |
-//! | `authorization`, `compression` | `ext_authz` and `compressor` |
-//! | `switches` | the settings of routes that turn these two and scripts on or off |
+//! | `authorization`, `metadata` | `ext_authz`, and the metadata that it waits for |
+//! | `authentication`, `jwt_provider` | `jwt_authn` |
+//! | `compression`, `decompression` | `compressor` and `decompressor` |
+//! | `switches` | the settings of routes that turn these filters and scripts on or off |
 //! | `clusters` | the addresses of the servers that filters call |
 //! | `versions` | `match.proxy` |
 //! | `equivalents` | nothing: it names what to use in place of a refused patch |
 //! | `denial` | nothing: it keeps a refused authorizer from letting requests pass |
 
 mod access_logs;
+mod authentication;
 mod authorization;
 mod clusters;
 mod compression;
 mod connections;
+mod decompression;
 pub(crate) mod denial;
 mod equivalents;
 pub(super) mod header_scripts;
 mod headers;
 mod http_options;
+mod jwt_provider;
 mod limits;
 mod lua;
 mod matching;
+mod metadata;
 mod node;
 mod placement;
 mod replies;
@@ -80,6 +86,7 @@ pub(crate) fn filters(
     let patches: Vec<_> =
         patches.map(|(index, patch)| reading.root(patch, format!("spec.configPatches[{index}]"))).collect();
     let patches = versions::select(patches)?;
+    patches.iter().try_for_each(refuse_login)?;
     let is_cluster = |patch: &&Node<'_>| patch.get("apply_to").is("CLUSTER") && patch.at("patch.operation").is("ADD");
     let clusters = Clusters(patches.iter().filter(is_cluster).cloned().collect());
     let mut filters = vec![];
@@ -122,10 +129,18 @@ pub(crate) fn filters(
     Ok(filters)
 }
 
+/// Refuses `oauth2` before the patches that only serve it, such as its cluster, whose remedies would lead nowhere.
+fn refuse_login(patch: &Node<'_>) -> Translated<()> {
+    patch.peek(|patch| match patch.at("patch.value.typed_config").typed() {
+        Ok((kind, _)) if kind == "OAuth2" => patch.at("patch.value.name").untranslatable("the filter oauth2"),
+        _ => Ok(()),
+    })
+}
+
 fn translate(patch: &Node<'_>, clusters: &Clusters<'_>) -> Translated<(Level, Vec<Condition>, Vec<Action>)> {
     let (target, operation) = (patch.get("apply_to").text()?, patch.at("patch.operation").text()?);
     let value = patch.at("patch.value");
-    // Only scripts and authorizers have a place among the filters.
+    // `placement` reads this for the filters that have a place of their own.
     patch.get("patch").ignore(&["filter_class"]);
     let merge = |level| Ok((level, vec![], route_settings(patch, level)?));
     let has_anchor = || !patch.at("match.route_configuration.vhost.route.name").is_absent();
@@ -185,6 +200,10 @@ fn http_filter(patch: &Node<'_>, clusters: &Clusters<'_>) -> Translated<Vec<Acti
         "RateLimit" => Ok(vec![limits::global(&config, clusters)?]),
         "ExtAuthz" => switches::with_default(&filter, Some(authorization::translate(patch, name, &config, clusters)?)),
         "Compressor" => switches::with_default(&filter, compression::translate(name, &config)?),
+        "Decompressor" => switches::with_default(&filter, Some(decompression::translate(patch, name, &config)?)),
+        "JwtAuthentication" => {
+            switches::with_default(&filter, Some(authentication::filter(patch, name, &config, clusters)?))
+        }
         "HeaderMutation" => headers::mutations(&config.get("mutations")),
         "GrpcWeb" => Ok(vec![Action::GrpcWeb]),
         // The filter has no settings, so many patches only name it.
@@ -233,6 +252,9 @@ fn route_settings(patch: &Node<'_>, level: Level) -> Translated<Vec<Action>> {
     for (name, config) in value.get("typed_per_filter_config").entries()? {
         match config.typed()? {
             (kind, config) if kind == "LocalRateLimit" => actions.push(limits::local(name, &config)?),
+            (kind, config) if kind == "PerRouteConfig" => {
+                actions.extend(authentication::of_route(patch, name, &config)?)
+            }
             (kind, config) if kind == "LuaPerRoute" => {
                 actions.push(lua::of_route(name.clone(), &config)?);
                 actions.push(switches::of_route(patch, name, &kind, &config)?);

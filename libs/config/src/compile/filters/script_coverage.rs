@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::model::filter::{Direction, Filter};
 
-use super::scripts::sources_of;
 use crate::{
     compile::{
         finding::{Finding, Kind},
@@ -32,7 +31,7 @@ pub(super) fn report_selector(
         Body::TrafficExtension(spec) if spec.target_refs.is_empty() => ("spec.selector", "mode: CLIENT"),
         _ => return None,
     };
-    let scripts: Vec<_> = filters.iter().filter(|filter| sources_of(&filter.action).next().is_some()).collect();
+    let scripts: Vec<_> = filters.iter().filter(|filter| filter.action.sources().next().is_some()).collect();
     let labels = scripts.first().map(|script| &script.labels).filter(|labels| !labels.is_empty())?;
     let directions: Vec<_> = scripts.iter().flat_map(|script| &script.directions).collect();
     let is_for_gateways = directions.contains(&&Direction::Ingress);
@@ -72,8 +71,7 @@ pub(super) fn report_ambient_pods(
     sources: &SharedSources<'_>,
 ) -> Option<Finding> {
     let translated: BTreeSet<_> = filters.iter().filter(|it| it.is_fallback).map(|it| &it.origin).collect();
-    let scripts =
-        filters.iter().filter(|it| sources_of(&it.action).next().is_some() && !translated.contains(&it.origin));
+    let scripts = filters.iter().filter(|it| it.action.sources().next().is_some() && !translated.contains(&it.origin));
     let selectors: BTreeSet<_> = scripts.map(|script| &script.labels).collect();
     let mut pods = selectors.into_iter().flat_map(|labels| sources.workloads_with(located.namespace(), labels));
     let pod = pods.find(|pod| pod.is_ambient())?;

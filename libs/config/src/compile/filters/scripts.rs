@@ -78,7 +78,7 @@ fn switched_name(action: &Action) -> Option<&str> {
 pub(super) fn references(located: &Located, filters: &[Filter]) -> Vec<Reference> {
     let matching =
         filters.iter().filter(|it| matches!(it.action, Action::Script(_) | Action::RouteScript(_) | Action::Switch(_)));
-    let calls = filters.iter().flat_map(|it| sources_of(&it.action)).flat_map(check::called_clusters);
+    let calls = filters.iter().flat_map(|it| it.action.sources()).flat_map(check::called_clusters);
     let hosts = calls.filter_map(|(cluster, line)| Reference::of_call(located, &cluster, line));
     matching.flat_map(|filter| Reference::of_match(located, filter)).chain(hosts).collect()
 }
@@ -103,7 +103,7 @@ pub(super) fn report_unknown_names(objects: &[(&Located, Option<&str>, Vec<Filte
                 |added: &BTreeSet<_>| namespace.is_none() || added.contains(&None) || added.contains(namespace);
             Reference::of_call(located, name, 0).is_some() || clusters.get(name).is_some_and(is_visible)
         };
-        let mut calls = filters.iter().flat_map(|it| sources_of(&it.action)).flat_map(check::called_clusters);
+        let mut calls = filters.iter().flat_map(|it| it.action.sources()).flat_map(check::called_clusters);
         if let Some((name, line)) = calls.find(|(name, _)| !is_known(name)) {
             let reason = format!(
                 "line {line} of the script calls the cluster {name:?}, which no patch adds, so the call gets 503; write \
@@ -122,16 +122,4 @@ pub(super) fn report_unknown_names(objects: &[(&Located, Option<&str>, Vec<Filte
             }
         }
     }
-}
-
-pub(super) fn sources_of(action: &Action) -> impl Iterator<Item = &str> {
-    let sources: Vec<_> = match action {
-        Action::Script(own) => own.source.iter().chain(own.named_sources.values()).collect(),
-        Action::RouteScript(own) => match &own.source {
-            Some(RouteSource::Inline(source)) => vec![source],
-            _ => vec![],
-        },
-        _ => vec![],
-    };
-    sources.into_iter().map(AsRef::as_ref)
 }

@@ -124,7 +124,7 @@ impl RequestAuthenticationSpec {
 pub(crate) const NO_DISCOVERY: &str = "the issuer is no URL for OpenID discovery";
 
 impl JwtRuleSpec {
-    fn rule(&self) -> JwtRule {
+    pub(crate) fn rule(&self) -> JwtRule {
         let in_lower_case = |one: &ClaimHeader| ClaimHeader { header: one.header.to_ascii_lowercase(), ..one.clone() };
         JwtRule {
             issuer: self.issuer.clone(),
@@ -137,6 +137,9 @@ impl JwtRuleSpec {
             claim_headers: self.output_claim_to_headers.iter().map(in_lower_case).collect(),
             space_delimited_claims: self.space_delimited_claims.clone(),
             required: self.presence == Presence::Required,
+            clock_skew: None,
+            payload_key: None,
+            pads_payload: false,
         }
     }
 
@@ -171,7 +174,7 @@ impl JwtRuleSpec {
         })
     }
 
-    fn key_warning(&self) -> Option<(&'static str, &'static str)> {
+    pub(crate) fn key_warning(&self) -> Option<(&'static str, &'static str)> {
         let (KeySource::JwksUri(url) | KeySource::Discovery(url)) = self.keys() else { return None };
         let Ok(Url { host, .. }) = url.parse::<Url>() else {
             return Some((NO_DISCOVERY, "set jwksUri or jwks"));
@@ -180,7 +183,7 @@ impl JwtRuleSpec {
         is_local.then_some(("proxies fetch no keys from their own host or link", "set jwks, or name a service"))
     }
 
-    fn list_errors(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn list_errors(&self) -> Vec<(&'static str, String)> {
         let lists: [(_, Vec<_>, _); 6] = [
             ("audiences", self.audiences.iter().collect(), MAX_RULES),
             ("fromHeaders", self.from_headers.iter().map(|header| &header.name).collect(), MAX_ITEMS),
@@ -200,7 +203,7 @@ impl JwtRuleSpec {
         errors
     }
 
-    fn header_errors(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn header_errors(&self) -> Vec<(&'static str, String)> {
         let of_tokens = self.from_headers.iter().map(|header| ("fromHeaders", &header.name));
         let of_payload = [("outputPayloadToHeader", &self.output_payload_to_header)];
         let of_claims = self.output_claim_to_headers.iter().map(|one| ("outputClaimToHeaders", &one.header));

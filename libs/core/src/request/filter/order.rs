@@ -1,4 +1,4 @@
-//! The order of scripts and authorizers among the security checks.
+//! The order of inserted filters among the security checks.
 //!
 //! Patches name the filter before or behind which they insert another. So the order is found as Istio finds it: by applying
 //! the patches, one by one, to a list that has the names of Istio's own filters.
@@ -36,7 +36,7 @@ pub enum Phase {
     Last,
 }
 
-/// A script, or an authorizer that is asked before routing.
+/// A filter that runs before routing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
     /// When it is due.
@@ -51,6 +51,14 @@ enum Entry<'a> {
     Inserted(&'a str, usize),
 }
 
+/// Returns true if a filter must run at its own place, because it passes data to other filters or reads theirs.
+pub(super) fn is_ordered(action: &Action) -> bool {
+    match action {
+        Action::Authorize(own) => own.enabled_by.is_some(),
+        _ => matches!(action, Action::Script(_) | Action::Authenticate(_) | Action::Decompress(_)),
+    }
+}
+
 /// Returns the steps in their order.
 pub(super) fn steps(filters: &[Filter]) -> Vec<Step> {
     let mut steps = vec![];
@@ -62,16 +70,16 @@ pub(super) fn steps(filters: &[Filter]) -> Vec<Step> {
         }
     }
     let action = |step: &Step| filters.get(step.filter).map(|filter| &filter.action);
-    let is_script = |step: &Step| matches!(action(step), Some(Action::Script(_)));
-    if !steps.iter().any(is_script) {
+    let keeps_place = |step: &Step| action(step).is_some_and(is_ordered);
+    if !steps.iter().any(keeps_place) {
         return early_authorizers(filters);
     }
-    // Authorizers behind the last script are asked after routing, as they are without scripts.
-    let late = steps.iter().take_while(|step| step.phase == Phase::Last && !is_script(step)).count();
+    // Authorizers behind the last ordered filter are asked after routing, as they are without such filters.
+    let late = steps.iter().take_while(|step| step.phase == Phase::Last && !keeps_place(step)).count();
     steps.drain(..late);
     steps.reverse();
     for step in &mut steps {
-        if matches!(action(step), Some(Action::Authorize(own)) if own.precedes_policies) {
+        if !keeps_place(step) && matches!(action(step), Some(Action::Authorize(own)) if own.precedes_policies) {
             step.phase = step.phase.min(Phase::Authentication);
         }
     }
@@ -79,7 +87,7 @@ pub(super) fn steps(filters: &[Filter]) -> Vec<Step> {
     steps
 }
 
-/// Without scripts, an authorizer has one of two places: before all policies, or after routing.
+/// Without ordered filters, an authorizer has one of two places: before all policies, or after routing.
 fn early_authorizers(filters: &[Filter]) -> Vec<Step> {
     let is_early = |filter: &Filter| matches!(&filter.action, Action::Authorize(own) if own.precedes_policies);
     let early = filters.iter().enumerate().filter(|(_, filter)| is_early(filter));
@@ -89,6 +97,8 @@ fn early_authorizers(filters: &[Filter]) -> Vec<Step> {
 fn chain_of_istio(filters: &[Filter]) -> Vec<Entry<'_>> {
     let placed = filters.iter().enumerate().filter_map(|(index, filter)| match &filter.action {
         Action::Script(own) => Some((Entry::Inserted(&own.name, index), &own.placement)),
+        Action::Authenticate(own) => Some((Entry::Inserted(&own.name, index), &own.placement)),
+        Action::Decompress(own) => Some((Entry::Inserted(&own.name, index), &own.placement)),
         Action::Authorize(own) => Some((Entry::Inserted(&own.name, index), &own.placement)),
         _ => None,
     });

@@ -21,9 +21,10 @@ pub fn authorizers<'a>(
     call: &Call<'_>,
     virtual_host: Option<&str>,
 ) -> Vec<(&'a str, &'a ExternalAuthorization)> {
-    let counts = |filter: &Filter, switch: &Switch| switch.is_enabled || may_exempt(filter, switch, call, virtual_host);
     let enabled = filters.iter().filter_map(|filter| match &filter.action {
-        Action::Authorize(own) if is_enabled(filters, &own.name, counts) => Some((filter.origin.as_str(), &**own)),
+        Action::Authorize(own) if is_turned_on(&own.name, filters, call, virtual_host) => {
+            Some((filter.origin.as_str(), &**own))
+        }
         _ => None,
     });
     enabled.collect()
@@ -57,8 +58,7 @@ pub fn code<'a>(
     virtual_host: Option<&str>,
 ) -> Option<Code<'a>> {
     // A script may be what protects a service, so it is turned off only where an authorizer would be.
-    let counts = |filter: &Filter, switch: &Switch| switch.is_enabled || may_exempt(filter, switch, call, virtual_host);
-    if !is_enabled(filters, &script.name, counts) {
+    if !is_turned_on(&script.name, filters, call, virtual_host) {
         return None;
     }
     let of_routes = filters.iter().filter_map(|filter| match &filter.action {
@@ -84,18 +84,30 @@ fn is_enabled(filters: &[&Filter], name: &str, counts: impl Fn(&Filter, &Switch)
     switches.max_by_key(|(level, _)| *level).is_none_or(|(_, switch)| switch.is_enabled)
 }
 
-/// Returns true if there is no doubt that a switch is meant to turn the authorizer off for this request.
-fn may_exempt(filter: &Filter, switch: &Switch, call: &Call<'_>, virtual_host: Option<&str>) -> bool {
-    // The condition of the virtual host `*` holds for all hosts, also for those that have virtual hosts of their own.
-    let is_of_other_host = call.arrival.direction == Direction::Ingress
-        && switch.virtual_host.as_deref().is_some_and(|own| Some(own) != virtual_host);
+/// Returns true if the filter with this name runs for a request. Only a switch that is surely meant for the request turns
+/// it off. The other arguments are those of [`authorizers`].
+#[must_use]
+pub fn is_turned_on(name: &str, filters: &[&Filter], call: &Call<'_>, virtual_host: Option<&str>) -> bool {
+    is_enabled(filters, name, |filter, switch| {
+        switch.is_enabled
+            || !(is_of_other_host(switch.virtual_host.as_deref(), call, virtual_host) || is_in_doubt(filter, call))
+    })
+}
+
+/// The condition of the virtual host `*` holds for all hosts, also for those that have virtual hosts of their own.
+pub(super) fn is_of_other_host(named: Option<&str>, call: &Call<'_>, virtual_host: Option<&str>) -> bool {
+    call.arrival.direction == Direction::Ingress && named.is_some() && named != virtual_host
+}
+
+/// Returns true if a filter may not apply to the request under another reading of its path.
+pub(super) fn is_in_doubt(filter: &Filter, call: &Call<'_>) -> bool {
     let depends_on_path =
         filter.conditions.iter().any(|condition| matches!(condition.property, Property::Path | Property::RouteName));
-    !is_of_other_host && (!depends_on_path || has_one_reading(call.head.path_and_query().0))
+    depends_on_path && !has_one_reading(call.head.path_and_query().0)
 }
 
 /// Returns false for a path such as `/public/..%2Fadmin`, which a server may take for one of another route.
-fn has_one_reading(path: &str) -> bool {
+pub(super) fn has_one_reading(path: &str) -> bool {
     // Servlet containers drop parameters, so `/admin;.css` is `/admin` to them.
     if path.contains(';') {
         return false;

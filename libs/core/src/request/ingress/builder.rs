@@ -56,7 +56,7 @@ impl ListenersBuilder {
             let protocol = Protocol::of(server);
             let order = (Arc::clone(&precedence), index);
             let port = self.ports.entry((address, protocol)).or_insert_with(|| PortBuilder::new(protocol));
-            let position = port.add_server(order.clone(), gateway.api, server);
+            let position = port.add_server(order.clone(), gateway, server);
             if protocol == Protocol::Tls {
                 self.changed_tls_servers.insert((address, position));
             }

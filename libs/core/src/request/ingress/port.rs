@@ -11,7 +11,7 @@ use super::{
     virtual_host::{LazyRoutes, Part, RouteSource, ServerOptions},
 };
 use crate::{
-    model::ingress::{Api, Server},
+    model::ingress::{Api, Ingress, Server},
     request::route::HostTable,
 };
 
@@ -66,14 +66,14 @@ impl PortBuilder {
     }
 
     /// Adds a server without its virtual hosts. Returns its position.
-    pub(super) fn add_server(&mut self, order: ServerOrder, api: Api, server: &Server) -> usize {
+    pub(super) fn add_server(&mut self, order: ServerOrder, gateway: &Ingress, server: &Server) -> usize {
         let protocol = self.listener.protocol;
-        let is_shared = api == Api::Istio && protocol == Protocol::Http;
+        let is_shared = gateway.api == Api::Istio && protocol == Protocol::Http;
         let position = match self.shared_position.filter(|_| is_shared) {
             Some(position) => position,
             None => {
                 let position = self.free_positions.pop().unwrap_or(self.listener.servers.len());
-                self.put(position, MergedServer::new(api, server));
+                self.put(position, MergedServer::new(gateway, server));
                 position
             }
         };

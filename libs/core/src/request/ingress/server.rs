@@ -6,7 +6,7 @@ use super::virtual_host::{LazyRoutes, VirtualHostRoutes};
 use crate::{
     model::{
         StreamRoute,
-        ingress::{Api, Server, ServerRoutes, ServerTls},
+        ingress::{Api, Ingress, Server, ServerRoutes, ServerTls},
     },
     request::route::HostTable,
 };
@@ -21,17 +21,22 @@ pub struct MergedServer {
     /// The routes of connections. `None`: it reads HTTP.
     pub streams: Option<Arc<[StreamRoute]>>,
     pub(super) api: Api,
+    /// `namespace/name` of its Gateway, if that is of Istio and the server has TLS.
+    pub(super) gateway: Option<Arc<str>>,
     pub(super) hosts: HostTable<LazyRoutes>,
 }
 
 impl MergedServer {
     /// Returns a server that has no virtual hosts yet.
-    pub(super) fn new(api: Api, server: &Server) -> Self {
+    pub(super) fn new(gateway: &Ingress, server: &Server) -> Self {
         let streams = match &server.routes {
             ServerRoutes::Stream(routes) => Some(routes.as_slice().into()),
             ServerRoutes::Http(_) => None,
         };
-        Self { port: server.port, tls: server.tls.clone(), streams, api, hosts: HostTable::default() }
+        let api = gateway.api;
+        let is_named = api == Api::Istio && !matches!(server.tls, ServerTls::None);
+        let gateway = is_named.then(|| format!("{}/{}", gateway.namespace, gateway.name).into());
+        Self { port: server.port, tls: server.tls.clone(), streams, api, gateway, hosts: HostTable::default() }
     }
 
     /// Returns the name of the virtual host whose routes come first for a host.

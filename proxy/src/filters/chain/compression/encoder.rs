@@ -1,60 +1,26 @@
 //! The encoders of the three content codings, within the memory that a worker may spend on them.
 
-use std::{
-    cell::Cell,
-    io::{self, Write},
-};
+use std::io::{self, Write};
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use isthmus_core::model::filter::Coding;
-use isthmus_http::memory::{self, Charge};
 use zstd::stream::raw::CParameter;
 
-/// KiB that the encoders of one worker may hold together. Slow clients keep theirs for long.
-const BUDGET_KIB: usize = 64 << 10;
+use crate::filters::chain::coding_memory::Reservation;
+
 /// Brotli and Zstandard look back 256 KiB, which is Envoy's default for Brotli.
 const WINDOW_BITS: u32 = 18;
 /// The tables of Zstandard have 64 Ki entries at every level.
 const TABLE_BITS: u32 = 16;
 const BROTLI_BUFFER: usize = 4096;
 
-thread_local! {
-    static RESERVED_KIB: Cell<usize> = const { Cell::new(0) };
-}
-
-/// The memory of an encoder.
-enum Reservation {
-    /// KiB of the worker's budget.
-    Worker(usize),
-    /// In the node proxy, a part of the memory of the pod.
-    Pod { _charge: Charge },
-}
-
-impl Reservation {
-    fn new(coding: Coding) -> Option<Self> {
-        // These are estimates for the highest level that is used.
-        let kib = match coding {
-            Coding::Gzip => 384,
-            Coding::Brotli | Coding::Zstd => 2048,
-        };
-        if memory::current_id().is_some() {
-            return (!memory::is_tight()).then(|| Self::Pod { _charge: Charge::new(kib << 10) });
-        }
-        let total = RESERVED_KIB.get() + kib;
-        (total <= BUDGET_KIB).then(|| {
-            RESERVED_KIB.set(total);
-            Self::Worker(kib)
-        })
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        if let Self::Worker(kib) = self {
-            RESERVED_KIB.set(RESERVED_KIB.get().saturating_sub(*kib));
-        }
-    }
+fn reserve(coding: Coding) -> Option<Reservation> {
+    // These are estimates for the highest level that is used.
+    Reservation::for_encoder(match coding {
+        Coding::Gzip => 384,
+        Coding::Brotli | Coding::Zstd => 2048,
+    })
 }
 
 enum Writer {
@@ -72,7 +38,7 @@ pub(super) struct Encoder {
 impl Encoder {
     /// `None`: the worker has no memory left for encoders.
     pub(super) fn new(coding: Coding, level: u32) -> Option<Self> {
-        let memory = Reservation::new(coding)?;
+        let memory = reserve(coding)?;
         let writer = match coding {
             Coding::Gzip => Writer::Gzip(Box::new(GzEncoder::new(vec![], flate2::Compression::new(level.min(9))))),
             Coding::Brotli => {
@@ -140,7 +106,7 @@ mod tests {
 
     #[test]
     fn there_is_no_encoder_beyond_the_budget_until_another_one_ends() {
-        let mut held: Vec<_> = (0..1000).map_while(|_| Reservation::new(Coding::Brotli)).collect();
+        let mut held: Vec<_> = (0..1000).map_while(|_| reserve(Coding::Brotli)).collect();
         assert_eq!(held.len(), 32);
         assert!(Encoder::new(Coding::Gzip, 1).is_none());
         held.pop();

@@ -10,6 +10,7 @@ use isthmus_core::{
 
 use super::{
     clusters::Clusters,
+    metadata,
     node::{Node, Translated},
     placement,
 };
@@ -48,7 +49,14 @@ pub(super) fn translate(
     };
     authorizer.validate().or_else(|reason| config.refuse(reason))?;
     let placement = placement::of(patch)?;
-    Ok(Action::Authorize(Box::new(ExternalAuthorization { name, authorizer, precedes_policies, placement })))
+    let enabled_by = config.get("filter_enabled_metadata").optional(metadata::translate)?;
+    Ok(Action::Authorize(Box::new(ExternalAuthorization {
+        name,
+        authorizer,
+        precedes_policies,
+        placement,
+        enabled_by,
+    })))
 }
 
 /// Returns true if Istio would put the filter before its checks of tokens.

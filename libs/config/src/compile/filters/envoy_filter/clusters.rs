@@ -1,8 +1,12 @@
-//! Finds the address of a server that a filter calls: a rate limit service, an authorizer, or one that a script names.
+//! Finds the address of a server that a filter calls: a rate limit service, an authorizer, a key server, or
+//! one that a script names.
 
-use isthmus_core::model::filter::AddedCluster;
+use isthmus_core::{jwt::Url, model::filter::AddedCluster};
 
 use super::node::{Node, Translated};
+
+/// The file with the public roots in the image of Istio's proxy.
+const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// The patches of an object that add a cluster.
 pub(super) struct Clusters<'a>(pub(super) Vec<Node<'a>>);
@@ -20,6 +24,26 @@ impl Clusters<'_> {
             return written.refuse("this object adds no such cluster; write outbound|PORT||HOST for a service");
         };
         address_of(patch)
+    }
+
+    /// Returns the server of a cluster from which `uri` is fetched. Unlike other added clusters, it may have TLS.
+    pub(super) fn key_server(&self, written: &Node<'_>, uri: &Url) -> Translated<Url> {
+        let name = written.text()?;
+        let added = self.0.iter().find(|patch| patch.at("patch.value.name").is(&name));
+        let (host, port) = added.map_or_else(|| self.address(written), endpoint_of)?;
+        let has_tls = match added {
+            Some(patch) => patch.at("patch.value.transport_socket").optional(|tls| check_tls(tls, &host))?.is_some(),
+            // A public URI often stands beside the plaintext port of the same server in the cluster.
+            None => uri.has_tls && (port == uri.port || host == uri.host),
+        };
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
+        let server = match (has_tls, port) {
+            (true, 443) => format!("https://{host}"),
+            (true, _) => format!("https://{host}:{port}"),
+            (false, 80) => format!("http://{host}"),
+            (false, _) => format!("http://{host}:{port}"),
+        };
+        server.parse::<Url>().or_else(|reason| written.refuse(reason))
     }
 
     /// Returns the host and port of a `GrpcService`.
@@ -50,15 +74,27 @@ pub(super) fn for_scripts(patch: &Node<'_>) -> Translated<Option<AddedCluster>> 
 }
 
 fn address_of(patch: &Node<'_>) -> Translated<(String, u16)> {
-    let cluster = patch.at("patch.value");
-    patch.ignore(&["match"]);
-    let tls = cluster.get("transport_socket");
+    let tls = patch.at("patch.value.transport_socket");
     if !tls.is_absent() {
         return tls.refuse(
             "an added cluster has no TLS; write a ServiceEntry and a DestinationRule with tls.mode SIMPLE, and call \
                  outbound|PORT||HOST",
         );
     }
+    endpoint_of(patch)
+}
+
+/// Accepts the TLS that the proxy has for an `https` URL: it verifies the name of the host by the public roots.
+fn check_tls(socket: &Node<'_>, host: &str) -> Translated<()> {
+    socket.ignore(&["name"]);
+    let (_, context) = socket.get("typed_config").typed()?;
+    context.get("sni").choice(&[(host, ())])?;
+    context.at("common_tls_context.validation_context.trusted_ca.filename").choice(&[(SYSTEM_ROOTS, ())])
+}
+
+fn endpoint_of(patch: &Node<'_>) -> Translated<(String, u16)> {
+    let cluster = patch.at("patch.value");
+    patch.ignore(&["match"]);
     cluster.ignore(&[
         "type",
         "connect_timeout",

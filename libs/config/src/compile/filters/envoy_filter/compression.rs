@@ -70,7 +70,7 @@ pub(super) fn translate(name: String, config: &Node<'_>) -> Translated<Option<Ac
 }
 
 /// Reads a `RuntimeFeatureFlag`.
-fn is_enabled(flag: &Node<'_>) -> Translated<bool> {
+pub(super) fn is_enabled(flag: &Node<'_>) -> Translated<bool> {
     flag.ignore(&["runtime_key"]);
     flag.get("default_value").flag_or(true)
 }

@@ -1,5 +1,5 @@
-//! Denies the requests that a refused object would have shown to an authorizer, or to a script that may answer them.
-//! Otherwise one wrong field would open the service to everyone.
+//! Denies the requests that a refused object would have shown to an authorizer, a check of tokens, a login, or a script
+//! that may answer them. Otherwise one wrong field would open the service to everyone.
 //!
 //! What cannot be read of a `match` is left out. That denies more requests, never fewer.
 
@@ -58,17 +58,21 @@ pub(crate) fn add(
     true
 }
 
-/// Returns true if a patch inserts an authorizer, or turns one on for a route.
+/// Returns true if a patch inserts a filter that decides who may pass, or turns one on for a route.
 pub(super) fn needs_authorizer(patch: &Node<'_>) -> bool {
     let names_authorizer = |name: &str, config: &Node<'_>| {
         let kind = config.typed().map(|(kind, _)| kind).unwrap_or_default();
-        name.contains("ext_authz") || kind.starts_with("ExtAuthz")
+        name.contains("ext_authz")
+            || kind.starts_with("ExtAuthz")
+            || matches!(kind.as_str(), "JwtAuthentication" | "OAuth2")
+            || [".jwt_authn", ".oauth2"].iter().any(|end| name.ends_with(end))
+            || !config.get("requirement_name").or(config.at("value.requirement_name")).is_absent()
     };
     let is_disabled =
         |config: &Node<'_>| config.get("disabled").or(config.at("value.disabled")).flag_or(false).unwrap_or_default();
     let value = patch.at("patch.value");
     // A patch that is merged into the filter changes one that exists, such as that of a CUSTOM policy.
-    let is_inserted = !patch.at("patch.operation").is("MERGE")
+    let is_inserted = !["MERGE", "REMOVE"].iter().any(|operation| patch.at("patch.operation").is(operation))
         && names_authorizer(&value.get("name").text_or("").unwrap_or_default(), &value.get("typed_config"));
     let of_routes =
         value.get("typed_per_filter_config").or(value.get("per_filter_config")).entries().unwrap_or_default();

@@ -6,7 +6,11 @@ const EQUIVALENTS: [(&[&str], &str); 26] = [
     (&["merge on httpfilter"], "add a filter with INSERT_BEFORE, and give it all its settings there"),
     (&["jwtauthn", "jwtauthentication"], "use a RequestAuthentication"),
     (&["rbac"], "use an AuthorizationPolicy"),
-    (&["oauth2"], "use a CUSTOM AuthorizationPolicy with an authorizer such as oauth2-proxy"),
+    (
+        &["oauth2"],
+        "let an external authorizer such as oauth2-proxy log users in, with a CUSTOM AuthorizationPolicy as in \
+         docs/security/external-authorization.md#log-users-in",
+    ),
     (&["cors"], "use corsPolicy in a VirtualService"),
     (&[".fault"], "use fault in a VirtualService"),
     (&["grpcweb"], "name the port of the Service grpc-web"),

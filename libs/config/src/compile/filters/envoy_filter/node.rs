@@ -122,7 +122,9 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn duration(&self) -> Translated<Duration> {
-        let time = duration::parse(&self.text()?).filter(|time| !time.is_zero());
+        // Envoy's own examples write `{seconds: 300}`.
+        let text = if self.value.is_object() { self.get("seconds").text()? + "s" } else { self.text()? };
+        let time = duration::parse(&text).filter(|time| !time.is_zero());
         time.map_or_else(|| self.refuse("write a time above 0, such as 0.5s"), Ok)
     }
 

@@ -1,4 +1,4 @@
-//! Translates the settings that turn an authorizer, a compressor or a script on or off for some routes.
+//! Translates the settings that turn an inserted filter on or off for some routes.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Parts of the usual names of the filters that can be turned off.
-const SWITCHABLE: [&str; 6] = ["authz", "compress", "gzip", "brotli", "zstd", "lua"];
+const SWITCHABLE: [&str; 7] = ["authz", "jwt", "compress", "gzip", "brotli", "zstd", "lua"];
 
 /// Returns the action of an HTTP filter, and turns it off if only some routes are to use it.
 pub(super) fn with_default(filter: &Node<'_>, action: Option<Action>) -> Translated<Vec<Action>> {
@@ -44,9 +44,14 @@ pub(super) fn of_route(patch: &Node<'_>, name: String, kind: &str, config: &Node
         }
         _ => return config.untranslatable(&format!("a route's setting for {name}")),
     }
-    let named = matching::virtual_host(&patch.at("match.route_configuration.vhost.name"))?;
-    let virtual_host = named.and_then(|(host, _)| host).map(|host| host.to_ascii_lowercase());
+    let virtual_host = virtual_host(patch)?;
     Ok(Action::Switch(Switch { name, is_enabled: !config.get("disabled").flag_or(false)?, virtual_host }))
+}
+
+/// Returns the virtual host that a patch names, without its port.
+pub(super) fn virtual_host(patch: &Node<'_>) -> Translated<Option<String>> {
+    let named = matching::virtual_host(&patch.at("match.route_configuration.vhost.name"))?;
+    Ok(named.and_then(|(host, _)| host).map(|host| host.to_ascii_lowercase()))
 }
 
 /// Reports each setting of a route for a filter that no EnvoyFilter inserts under that name.
@@ -62,7 +67,7 @@ pub(crate) fn check_names(objects: &[&Located], findings: &mut Vec<Finding>) {
                 inserted.extend(patch.at("patch.value.name").text().ok());
             }
             for (name, config) in patch.at("patch.value.typed_per_filter_config").entries().unwrap_or_default() {
-                let kinds = ["ExtAuthzPerRoute", "CompressorPerRoute", "LuaPerRoute", "FilterConfig"];
+                let kinds = ["ExtAuthzPerRoute", "CompressorPerRoute", "LuaPerRoute", "PerRouteConfig", "FilterConfig"];
                 if config.typed().is_ok_and(|(kind, _)| kinds.contains(&kind.as_str())) {
                     named.push((located, name, config.path().to_owned()));
                 }
