@@ -18,6 +18,7 @@ mod http1;
 mod ingress;
 mod ingress_proxies;
 mod jwt;
+mod logins;
 mod metrics;
 mod offers;
 mod rate_limits;

@@ -2,7 +2,10 @@
 
 pub mod authorizer;
 mod connections;
+mod decompressor;
 mod ext_authz;
+mod inserted;
+mod jwt_authn;
 mod lua;
 mod mesh_config;
 mod process;

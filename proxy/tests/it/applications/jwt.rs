@@ -24,7 +24,7 @@ impl Signer {
         Ed25519KeyPair::from_seed_unchecked(&[self.0; 32]).unwrap()
     }
 
-    fn jwks(&self) -> String {
+    pub fn jwks(&self) -> String {
         let x = URL_SAFE_NO_PAD.encode(self.pair().public_key());
         json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x, "kid": self.0.to_string()}]}).to_string()
     }

@@ -1,5 +1,6 @@
 //! EnvoyFilters that set something which the proxy has, in the forms that are in use.
 
+mod logins;
 mod protocols;
 
 use std::time::Duration;
