@@ -1,4 +1,4 @@
-//! What clients of earlier wire versions get: fewer kinds of resources, and filters, waypoints and Gateways in old forms.
+//! What clients of earlier wire versions get: fewer kinds of resources, and some resources in old forms.
 //!
 //! The compiler and the snapshot have only the current forms. An old form is made when the first such client needs it, and
 //! all streams share it. Where an older proxy cannot enforce a protection, its form denies the requests.
@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_core::model::{Resource, ingress::IngressRoutes, is_default, legacy::SplitFilters, security::Security};
+use isthmus_core::{model::{Resource, ingress::IngressRoutes, is_default, legacy::SplitFilters, security::Security}, telemetry::{MeshConfig, spec::TelemetrySpec}};
 use isthmus_wire::buckets;
 use parking_lot::Mutex;
 
@@ -70,6 +70,12 @@ impl Downgrade {
             Resource::Filters(filters) => {
                 self.forms.of(source, None, || serde_json::to_vec(&SplitFilters::from(filters)))
             }
+            Resource::Telemetry(telemetry) => self.forms.of(source, None, || {
+                let mut older = telemetry.clone();
+                older.config.iter_mut().for_each(MeshConfig::downgrade);
+                older.general.iter_mut().chain(&mut older.selective).for_each(TelemetrySpec::downgrade);
+                serde_json::to_vec(&Resource::Telemetry(older))
+            }),
             Resource::IngressRoutes(_) => return None,
             Resource::Ingress(gateway) => {
                 let prefix = IngressRoutes::key_prefix(key);

@@ -3,7 +3,7 @@ use isthmus_core::model::security::{
     authorization::{Action, AuthorizationPolicy},
     waypoint::{Account, BoundPorts, Waypoints},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::reconciler::snapshot_cache::SnapshotCache;
@@ -120,4 +120,33 @@ fn policies_that_fit_only_in_the_current_form_deny() {
     let sent = sent(2, own);
     assert!(sent.json.len() < waypoints::MAX_BYTES);
     assert_eq!(selected(&sent), [DENIAL]);
+}
+
+/// Returns telemetry that has an expression in each place that takes one.
+fn telemetry(name: &str, value: &str, filter: &str) -> Resource {
+    let text = format!("%CEL({name})% %CEL({value}):3% %CEL(request.path)%");
+    let providers = json!([
+        {"name": "a", "envoyFileAccessLog": {"logFormat": {"text": text}}},
+        {"name": "b", "envoyFileAccessLog": {"logFormat": {"labels": {"a": {"b": text}}}}},
+        {"name": "c", "envoyOtelAls": {"service": "a", "port": 1, "logFormat": {"text": text, "labels": {"a": text}}}},
+    ]);
+    let format = json!({"a": text}).to_string();
+    let config = json!({"accessLogEncoding": "JSON", "accessLogFormat": format, "extensionProviders": providers});
+    let spec = json!({
+        "tracing": [{"customTags": {"a": {"formatter": {"value": text}}}}],
+        "metrics": [{"overrides": [{"tagOverrides": {"a": {"value": value}}}]}],
+        "accessLogging": [{"filter": {"expression": filter}}],
+    });
+    serde_json::from_value(json!({"kind": "telemetry", "config": config, "general": spec, "selective": [spec]})).unwrap()
+}
+
+#[test]
+fn older_proxies_get_telemetry_without_the_expressions_that_they_refuse() {
+    let current = telemetry("nil", "request.time.getHours()", "request.duration.getSeconds() > 1");
+    let mut cache = SnapshotCache::default();
+    cache.replace(vec![Arc::new(current.clone())]).unwrap();
+    for (version, expected) in [(2, telemetry("1/0", "1/0", "true")), (3, current)] {
+        let sent = Downgrade::new(version, OldForms::default()).resource(cache.snapshot(), "telemetry/*").unwrap();
+        assert_eq!(serde_json::from_slice::<Resource>(&sent.json).unwrap(), expected);
+    }
 }

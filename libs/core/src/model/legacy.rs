@@ -4,7 +4,7 @@
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{
-    filter::{Action, Filter, Filters, Property},
+    filter::{Action, BodyFormat, Filter, Filters, Property},
     security::{
         PeerPolicy, Security, Settings, Targeted,
         authorization::AuthorizationPolicy,
@@ -31,8 +31,9 @@ pub struct SplitFilters {
 
 impl From<&Filters> for SplitFilters {
     fn from(all: &Filters) -> Self {
-        let known = all.iter().filter_map(in_version_2);
-        let (mut filters, newer_filters): (Vec<_>, Vec<_>) = known.partition(|filter| is_in_version_1(&filter.action));
+        let known: Vec<_> = all.iter().filter_map(in_version_2).map(with_older_format).collect();
+        let complete = if all.iter().eq(&known) { vec![] } else { all.iter().cloned().collect() };
+        let (mut filters, newer_filters): (Vec<_>, Vec<_>) = known.into_iter().partition(|filter| is_in_version_1(&filter.action));
         // Release 0.2.0 cannot ask an authorizer. It denies the requests, unless they may pass when the authorizer fails.
         for filter in &newer_filters {
             if let Action::Authorize(own) = &filter.action
@@ -41,7 +42,6 @@ impl From<&Filters> for SplitFilters {
                 filters.push(Filter { action: Action::deny(), is_fallback: true, ..filter.clone() });
             }
         }
-        let complete = if all.iter().any(needs_version_3) { all.iter().cloned().collect() } else { vec![] };
         Self { namespace: all.namespace.clone(), filters, newer_filters, complete }
     }
 }
@@ -77,6 +77,18 @@ fn in_version_2(filter: &Filter) -> Option<Filter> {
     let mut older = Filter { action, ..filter.clone() };
     older.conditions.retain(|condition| condition.property != Property::Gateway);
     Some(older)
+}
+
+/// Replaces the expressions in the body of a local reply for which release 0.3.0 would refuse the whole resource.
+fn with_older_format(mut filter: Filter) -> Filter {
+    if let Action::MapReply(mapper) = &mut filter.action {
+        match &mut mapper.format {
+            Some((BodyFormat::Text(text), _)) => text.downgrade(),
+            Some((BodyFormat::Json(json), _)) => json.downgrade(),
+            None => {}
+        }
+    }
+    filter
 }
 
 fn is_in_version_1(action: &Action) -> bool {

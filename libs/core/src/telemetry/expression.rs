@@ -57,6 +57,12 @@ impl Expression {
         &self.0.variables.unknown_names
     }
 
+    /// Returns true if proxies before wire version 3 cannot read it.
+    pub(super) fn needs_version_3(&self) -> bool {
+        let Variables { bound, unknown_names } = &self.0.variables;
+        !unknown_names.is_empty() || bound.iter().any(|(_, variable)| matches!(variable, Variable::TimePart(..)))
+    }
+
     /// Returns true if the result is `true`. An expression that needs a missing attribute has no result.
     pub fn is_true(&self, request: &impl Attributes) -> bool {
         matches!(self.evaluate(request), Some(cel::Value::Bool(true)))

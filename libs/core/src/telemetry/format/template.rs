@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{operator::Operator, write};
 use crate::telemetry::{
     attribute::{Attribute, Attributes, Value},
-    expression::no_attribute,
+    expression::{Expression, no_attribute},
 };
 
 /// Bytes of a template.
@@ -69,14 +69,15 @@ impl Template {
     /// # Errors
     /// Describes the first unknown name. `nil` does not count, because formats for Envoy write it to leave a value out.
     pub fn check_names(&self) -> Result<(), String> {
-        for field in &self.fields {
-            if let Operator::Cel(expression) = &field.operator
-                && let Some(name) = expression.unknown_names().iter().find(|name| *name != "nil")
-            {
-                return Err(no_attribute(name));
-            }
-        }
-        Ok(())
+        let unknown = self.expressions().flat_map(Expression::unknown_names).find(|name| *name != "nil");
+        unknown.map_or(Ok(()), |name| Err(no_attribute(name)))
+    }
+
+    pub(in crate::telemetry) fn expressions(&self) -> impl Iterator<Item = &Expression> {
+        self.fields.iter().filter_map(|field| match &field.operator {
+            Operator::Cel(expression) => Some(expression),
+            _ => None,
+        })
     }
 
     pub(super) fn write(&self, out: &mut String, request: &impl Attributes, missing: &str) {
