@@ -12,7 +12,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_core::{model::{Resource, ingress::IngressRoutes, is_default, legacy::SplitFilters, security::Security}, telemetry::{MeshConfig, spec::TelemetrySpec}};
+use isthmus_core::{
+    model::{Resource, ingress::IngressRoutes, is_default, legacy::SplitFilters, security::Security},
+    telemetry::{MeshConfig, spec::TelemetrySpec},
+};
 use isthmus_wire::buckets;
 use parking_lot::Mutex;
 

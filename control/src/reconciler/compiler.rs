@@ -7,7 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
 use isthmus_config::compile::{
     AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
-    ingress::gateway_api::status::Statuses,
+    ingress::gateway_api::status::SharedStatuses,
 };
 use isthmus_core::{
     model::{Resource, Service},
@@ -40,7 +40,7 @@ pub struct Compiled {
     /// Problems of objects that are valid by themselves, in order.
     pub diagnostics: Vec<Diagnostic>,
     /// The statuses of the objects of the Gateway API.
-    pub gateway_statuses: Arc<Statuses>,
+    pub gateway_statuses: Arc<SharedStatuses>,
     /// The address indexes of the services.
     pub address_indexes: AddressIndexes,
     /// The tiers and the policy of each service.

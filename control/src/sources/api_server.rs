@@ -115,7 +115,7 @@ pub struct Source {
     status_senders: StatusSenders,
     ambient: AmbientChannels,
     /// The objects of the Gateway API with their statuses.
-    gateway_updates: watch::Sender<gateway_api::Updates>,
+    gateway_updates: watch::Sender<Option<gateway_api::UpdatesByName>>,
     ingress_updates: watch::Sender<Arc<ingress_status::Updates>>,
     /// When the state is to be written to disk. `None` if it is there.
     persist_at: Option<Instant>,
@@ -207,7 +207,7 @@ impl Source {
             drain.clone(),
         ));
         let gateway_updates = self.gateway_updates.subscribe();
-        tasks.spawn(gateway_api::run(
+        tasks.spawn(gateway_api::run_by_name(
             client.clone(),
             injector,
             self.api_server.gateway_namespaces.clone(),
@@ -414,7 +414,7 @@ impl Source {
         let updates = self.statuses.update(&self.cache, istio, &self.validated_files, findings, &self.cluster);
         send_if_changed(status_updates, updates);
         let gateway_updates =
-            self.gateway_statuses.update(&self.cache, &self.invalid, &compiled.gateway_statuses, istio.is_some());
+            self.gateway_statuses.update(&self.cache, &self.invalid, compiled.gateway_statuses.map(), istio.is_some());
         send_if_changed(&self.gateway_updates, gateway_updates);
         send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache, istio)));
     }

@@ -7,12 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_config::compile::ingress::gateway_api::status::{Status, Statuses};
-use isthmus_core::persistent_map::PersistentMap;
+use isthmus_config::compile::ingress::gateway_api::status::{Status, StatusMap};
 use isthmus_inject::{Values, inject_template};
 use isthmus_kubernetes::{
     Cache, Kind, cache,
-    gateway_api::{GATEWAY_PREFIX, Injector, Update, Updates},
+    gateway_api::{GATEWAY_PREFIX, Injector, Update, UpdatesByName},
     status::ObjectStatus,
 };
 use isthmus_runtime::config;
@@ -23,9 +22,9 @@ use crate::objects::{Diagnostic, FileStatus};
 /// The updates, with what they were computed from.
 #[derive(Default)]
 pub(super) struct DesiredUpdates {
-    updates: PersistentMap<String, Arc<Update>>,
+    updates: UpdatesByName,
     objects: cache::Statuses,
-    statuses: Statuses,
+    statuses: StatusMap,
     invalid: BTreeSet<String>,
     is_beside_istio: bool,
 }
@@ -37,9 +36,9 @@ impl DesiredUpdates {
         &mut self,
         cache: &Cache,
         invalid: &[FileStatus],
-        statuses: &Statuses,
+        statuses: &StatusMap,
         is_beside_istio: bool,
-    ) -> Updates {
+    ) -> Option<UpdatesByName> {
         if !cache.is_complete() || !cache.is_installed(Kind::GatewayClass) {
             return None;
         }

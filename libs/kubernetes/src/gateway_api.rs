@@ -52,18 +52,41 @@ pub struct Update {
 }
 
 /// All objects of the API; `None` while they are unknown or its CRDs are not installed.
-pub type Updates = Option<ByName>;
+pub type Updates = Option<Arc<Vec<Update>>>;
 
 /// Updates by document name.
-type ByName = PersistentMap<String, Arc<Update>>;
+pub type UpdatesByName = PersistentMap<String, Arc<Update>>;
 
-/// Applies the latest updates until the drain, while this replica is the leader. Proxies are deployed in `namespaces`,
-/// or without them in all.
+/// Does what [`run_by_name`] does, but looks at every object of each new list.
 pub async fn run(
     client: Client,
     injector: Injector,
     namespaces: Option<BTreeSet<String>>,
-    mut updates: watch::Receiver<Updates>,
+    mut lists: watch::Receiver<Updates>,
+    leader_status: watch::Receiver<LeaderStatus>,
+    drain: Drain,
+) {
+    let (sender, updates) = watch::channel(None);
+    let named = |update: &Update| (update.object.key.document_name(update.object.kind), Arc::new(update.clone()));
+    let forward = async {
+        lists.mark_changed();
+        while lists.changed().await.is_ok() {
+            sender.send_replace(lists.borrow_and_update().as_ref().map(|list| list.iter().map(named).collect()));
+        }
+    };
+    tokio::select! {
+        () = forward => {}
+        () = run_by_name(client, injector, namespaces, updates, leader_status, drain) => {}
+    }
+}
+
+/// Applies the latest updates until the drain, while this replica is the leader. Proxies are deployed in `namespaces`,
+/// or without them in all.
+pub async fn run_by_name(
+    client: Client,
+    injector: Injector,
+    namespaces: Option<BTreeSet<String>>,
+    mut updates: watch::Receiver<Option<UpdatesByName>>,
     mut leader_status: watch::Receiver<LeaderStatus>,
     drain: Drain,
 ) {
@@ -72,7 +95,7 @@ pub async fn run(
     }
     let mut deployer = Deployer::start(client.clone(), injector, namespaces);
     let mut schedule = Schedule::new(Duration::MAX, (Duration::from_millis(500), Duration::from_secs(30)));
-    let mut settled = ByName::default();
+    let mut settled = UpdatesByName::default();
     loop {
         let (current, is_leader) = (updates.borrow_and_update().clone(), leader_status.borrow_and_update().is_leader());
         let result = match current {
@@ -96,8 +119,8 @@ pub async fn run(
 async fn reconcile_once(
     client: &Client,
     deployer: &mut Deployer,
-    updates: &ByName,
-    settled: &mut ByName,
+    updates: &UpdatesByName,
+    settled: &mut UpdatesByName,
 ) -> Result<(), String> {
     let mut result = Ok(());
     if !updates.contains_key(&format!("GatewayClass/{CLASS}")) {
@@ -120,7 +143,7 @@ async fn reconcile_once(
 }
 
 /// Returns the objects to look at. Every Gateway is among them, because its status also follows from its pods.
-fn due_names(updates: &ByName, settled: &ByName) -> BTreeSet<String> {
+fn due_names(updates: &UpdatesByName, settled: &UpdatesByName) -> BTreeSet<String> {
     let changed = updates.changes_since(settled, Arc::ptr_eq).map(|(name, _)| name);
     changed.chain(updates.with_prefix(GATEWAY_PREFIX).map(|(name, _)| name)).cloned().collect()
 }

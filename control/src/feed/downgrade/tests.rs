@@ -137,7 +137,8 @@ fn telemetry(name: &str, value: &str, filter: &str) -> Resource {
         "metrics": [{"overrides": [{"tagOverrides": {"a": {"value": value}}}]}],
         "accessLogging": [{"filter": {"expression": filter}}],
     });
-    serde_json::from_value(json!({"kind": "telemetry", "config": config, "general": spec, "selective": [spec]})).unwrap()
+    serde_json::from_value(json!({"kind": "telemetry", "config": config, "general": spec, "selective": [spec]}))
+        .unwrap()
 }
 
 #[test]

@@ -224,7 +224,8 @@ impl Compilation {
         let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
         let Self { objects, workloads, waypoints, services, compiled, .. } = self;
         let config = mesh_config(objects, &mut vec![]).unwrap_or(&inputs.local_cluster.mesh_config);
-        let lookup = security::Lookup { objects, workloads, waypoints, services, gateways: &compiled.gateway_statuses };
+        let lookup =
+            security::Lookup { objects, workloads, waypoints, services, gateways: compiled.gateway_statuses.map() };
         for (key, resource) in self.security.update(config, &lookup, outdated) {
             match resource {
                 Some(resource) => self.put_resource(resource),

@@ -34,7 +34,7 @@ pub struct Compiled {
     /// Errors in the objects.
     pub findings: Vec<Finding>,
     /// The statuses of the objects of the Gateway API.
-    pub gateway_statuses: Arc<gateway_api::status::Statuses>,
+    pub gateway_statuses: Arc<gateway_api::status::SharedStatuses>,
     /// The address indexes of all services, for the next run.
     pub address_indexes: AddressIndexes,
     /// The tiers of each service, with the policies that apply to it.

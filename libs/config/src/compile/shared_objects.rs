@@ -14,7 +14,7 @@ use super::{
     client_secrets,
     compiled::{self, Resources},
     filters,
-    gateway_api::status::Statuses,
+    gateway_api::status::{SharedStatuses, StatusMap},
     ingress::{self, Conflicts, kubernetes_ingress},
     inputs::{dependencies::Dependency, named::ObjectId},
     misplaced,
@@ -75,7 +75,7 @@ pub(super) struct SharedObjects {
     producers: BTreeMap<String, usize>,
     /// Only units with findings are in it.
     findings: BTreeMap<Unit, Vec<Finding>>,
-    statuses: Statuses,
+    statuses: StatusMap,
     attachments: Attachments,
     conflicts: Conflicts,
 }
@@ -213,8 +213,8 @@ impl SharedObjects {
         }
     }
 
-    pub(super) fn gateway_statuses(&self) -> Arc<Statuses> {
-        Arc::new(self.statuses.clone())
+    pub(super) fn gateway_statuses(&self) -> Arc<SharedStatuses> {
+        Arc::new(self.statuses.clone().into())
     }
 
     pub(super) fn script_references(&self) -> Vec<&Reference> {

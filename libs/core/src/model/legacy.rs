@@ -33,7 +33,8 @@ impl From<&Filters> for SplitFilters {
     fn from(all: &Filters) -> Self {
         let known: Vec<_> = all.iter().filter_map(in_version_2).map(with_older_format).collect();
         let complete = if all.iter().eq(&known) { vec![] } else { all.iter().cloned().collect() };
-        let (mut filters, newer_filters): (Vec<_>, Vec<_>) = known.into_iter().partition(|filter| is_in_version_1(&filter.action));
+        let (mut filters, newer_filters): (Vec<_>, Vec<_>) =
+            known.into_iter().partition(|filter| is_in_version_1(&filter.action));
         // Release 0.2.0 cannot ask an authorizer. It denies the requests, unless they may pass when the authorizer fails.
         for filter in &newer_filters {
             if let Action::Authorize(own) = &filter.action

@@ -62,7 +62,12 @@ pub fn listeners(
     for gateway in gateways {
         builder.set_gateway(gateway, |port| target_port(gateway, port));
     }
-    builder.build().into_iter().map(|(address, listener)| (address, Arc::unwrap_or_clone(listener))).collect()
+    let mut all = BTreeMap::new();
+    for (address, listener) in builder.build() {
+        let servers = listener.by_position.iter().map(|server| MergedServer::clone(server)).collect();
+        all.insert(address, Listener { servers, ..Arc::unwrap_or_clone(listener) });
+    }
+    all
 }
 
 /// The servers of one port.
@@ -72,8 +77,10 @@ pub struct Listener {
     pub protocol: Protocol,
     /// The port as its oldest Gateway has it.
     pub port: u16,
-    /// Its servers. A server keeps its position, so a removed server leaves an empty one until another takes its place.
-    pub servers: Vec<Arc<MergedServer>>,
+    /// Its servers, if it comes from [`listeners`]. [`ListenersBuilder`] leaves this empty, to copy no server at a change.
+    pub servers: Vec<MergedServer>,
+    /// A server keeps its position, so a removed server leaves an empty one until another takes its place.
+    by_position: Vec<Arc<MergedServer>>,
     by_host: HostTable<usize>,
 }
 
@@ -86,7 +93,7 @@ impl Listener {
     #[must_use]
     pub fn server(&self, name: &str) -> Option<(usize, &MergedServer)> {
         let index = *self.by_host.get(name)?;
-        Some((index, &**self.servers.get(index)?))
+        Some((index, &**self.by_position.get(index)?))
     }
 
     /// Returns `namespace/name` of the Istio Gateway that takes TLS connections with this server name. Servers without TLS
@@ -103,7 +110,7 @@ impl Listener {
     /// Browsers use one connection for all names of a certificate, which may be those of other servers.
     pub fn routes(&self, handshake: Option<usize>, host: &str) -> Result<Vec<Arc<VirtualHostRoutes>>, Misdirected> {
         let best = self.server(host);
-        let Some((index, server)) = handshake.and_then(|index| Some((index, &**self.servers.get(index)?))) else {
+        let Some((index, server)) = handshake.and_then(|index| Some((index, &**self.by_position.get(index)?))) else {
             return Ok(best.map(|(_, server)| server.routes(host)).unwrap_or_default());
         };
         let routes = server.routes(host);

@@ -1,7 +1,11 @@
 //! The status of each object as the Gateway API defines it, as far as it follows from the objects alone. On Kubernetes,
 //! addresses and the readiness of pods are added before it is written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+    sync::OnceLock,
+};
 
 use isthmus_core::{name::ServiceName, persistent_map::PersistentMap};
 
@@ -23,7 +27,45 @@ pub const PROGRAMMED: &str = "Programmed";
 pub const INSECURE_FRONTEND: &str = "InsecureFrontendValidationMode";
 
 /// Statuses by `Kind/namespace/name`, or `GatewayClass/name`. Objects of other controllers have none.
-pub type Statuses = PersistentMap<String, Status>;
+pub type Statuses = BTreeMap<String, Status>;
+
+/// The same in a map whose versions share what has not changed.
+pub type StatusMap = PersistentMap<String, Status>;
+
+/// The statuses of one compilation. The first dereference copies them all, which [`Self::map`] avoids.
+#[derive(Clone, Debug, Default)]
+pub struct SharedStatuses {
+    map: StatusMap,
+    copy: OnceLock<Statuses>,
+}
+
+impl SharedStatuses {
+    /// Returns the statuses without copying them.
+    #[must_use]
+    pub fn map(&self) -> &StatusMap {
+        &self.map
+    }
+}
+
+impl From<StatusMap> for SharedStatuses {
+    fn from(map: StatusMap) -> Self {
+        Self { map, copy: OnceLock::new() }
+    }
+}
+
+impl Deref for SharedStatuses {
+    type Target = Statuses;
+
+    fn deref(&self) -> &Statuses {
+        self.copy.get_or_init(|| self.map.iter().map(|(key, status)| (key.clone(), status.clone())).collect())
+    }
+}
+
+impl PartialEq for SharedStatuses {
+    fn eq(&self, other: &Self) -> bool {
+        self.map == other.map
+    }
+}
 
 /// The conditions for each parent of a route, or each ancestor of a policy.
 pub type Parents = BTreeMap<ParentRef, Vec<Condition>>;

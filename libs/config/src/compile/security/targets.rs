@@ -15,7 +15,7 @@ use crate::{
     compile::{
         Workload,
         finding::{Finding, Kind},
-        gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
+        gateway_api::status::{GATEWAY_LABEL, Status, StatusMap},
         inputs::{gateway_names, local_objects::LocalObjects, located::Located, workloads::Workloads},
         service::compiled_service::Services,
         waypoints::{Subject, Waypoints, selector_of},
@@ -50,7 +50,7 @@ pub(crate) struct Lookup<'a> {
     pub(crate) workloads: &'a Workloads,
     pub(crate) waypoints: &'a Waypoints,
     pub(crate) services: &'a Services,
-    pub(crate) gateways: &'a Statuses,
+    pub(crate) gateways: &'a StatusMap,
 }
 
 type Found = Result<Vec<Target>, (Kind, String)>;

@@ -20,7 +20,7 @@ use crate::{
     compile::{
         SidecarState, Workload,
         finding::{Finding, Kind, join_names},
-        gateway_api::status::{GATEWAY_LABEL, Status, Statuses},
+        gateway_api::status::{GATEWAY_LABEL, Status, StatusMap},
         inputs::{hosts, located::Located},
         waypoints::{Binding, Waypoint, are_of_namespace, selector_of},
     },
@@ -187,7 +187,7 @@ pub(super) fn unprotected(namespace: &str, plan: &[Bound], lookup: &Lookup<'_>) 
 }
 
 /// Returns the service accounts of the gateways that the mesh runs. In Istio, their calls pass no waypoint.
-pub(super) fn ingresses(statuses: &Statuses, own: &OwnGateways) -> Accounts {
+pub(super) fn ingresses(statuses: &StatusMap, own: &OwnGateways) -> Accounts {
     let mut accounts = Accounts::from([(SYSTEM_NAMESPACE.to_owned(), INGRESS_ACCOUNT.to_owned())]);
     for gateway in own.iter() {
         accounts.insert((gateway.namespace.to_owned(), gateway.service_account.clone()));

@@ -24,7 +24,7 @@ pub(super) type SourceOrder = (Precedence, usize);
 
 /// A server of a Gateway.
 struct Member {
-    /// Its position in [`Listener::servers`].
+    /// Its position in the listener.
     position: usize,
     hosts: Vec<String>,
     options: ServerOptions,
@@ -47,7 +47,13 @@ pub(super) struct PortBuilder {
 impl PortBuilder {
     pub(super) fn new(protocol: Protocol) -> Self {
         Self {
-            listener: Arc::new(Listener { protocol, port: 0, servers: vec![], by_host: HostTable::default() }),
+            listener: Arc::new(Listener {
+                protocol,
+                port: 0,
+                servers: vec![],
+                by_position: vec![],
+                by_host: HostTable::default(),
+            }),
             members: BTreeMap::new(),
             shared_position: None,
             free_positions: vec![],
@@ -62,7 +68,7 @@ impl PortBuilder {
     }
 
     pub(super) fn server(&self, position: usize) -> Option<&Arc<MergedServer>> {
-        self.listener.servers.get(position)
+        self.listener.by_position.get(position)
     }
 
     /// Adds a server without its virtual hosts. Returns its position.
@@ -72,7 +78,7 @@ impl PortBuilder {
         let position = match self.shared_position.filter(|_| is_shared) {
             Some(position) => position,
             None => {
-                let position = self.free_positions.pop().unwrap_or(self.listener.servers.len());
+                let position = self.free_positions.pop().unwrap_or(self.listener.by_position.len());
                 self.put(position, MergedServer::new(gateway, server));
                 position
             }
@@ -129,7 +135,7 @@ impl PortBuilder {
         // Hosts with the same routes share their table.
         let mut tables = BTreeMap::<Vec<*const RouteSource>, LazyRoutes>::new();
         for (position, host) in std::mem::take(&mut self.outdated) {
-            let Some(server) = Arc::make_mut(&mut self.listener).servers.get_mut(position) else { continue };
+            let Some(server) = Arc::make_mut(&mut self.listener).by_position.get_mut(position) else { continue };
             let from = self.parts.range((position, host.clone(), first.clone(), first.clone())..);
             let own = from.take_while(|((other, name, ..), _)| *other == position && *name == host);
             let parts: Box<[Part]> = own.map(|(_, part)| part.clone()).collect();
@@ -149,7 +155,7 @@ impl PortBuilder {
     }
 
     fn put(&mut self, position: usize, server: MergedServer) {
-        let servers = &mut Arc::make_mut(&mut self.listener).servers;
+        let servers = &mut Arc::make_mut(&mut self.listener).by_position;
         match servers.get_mut(position) {
             Some(place) => *place = Arc::new(server),
             None => servers.push(Arc::new(server)),
