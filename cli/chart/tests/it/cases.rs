@@ -3,7 +3,7 @@
 use isthmus_chart::settings::{self, Setting};
 
 /// Settings that are tested together. Each setting is in at least one case.
-const CASES: [&[&str]; 32] = [
+const CASES: [&[&str]; 33] = [
     &[],
     &[
         "cluster.region=r1",

@@ -87,7 +87,7 @@ const SUPPORTED: [(&str, &str); 21] = [
 ];
 
 /// Those that are not supported, and misspelt ones. Each causes a warning.
-const UNSUPPORTED: [(&str, &str); 27] = [
+const UNSUPPORTED: [(&str, &str); 28] = [
     ("ambient.istio.io/bypass-inbound-capture", "true"),
     ("ambient.istio.io/dns-capture", "false"),
     ("istio.io/reroute-virtual-interfaces", "net1"),

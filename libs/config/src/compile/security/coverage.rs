@@ -162,7 +162,7 @@ fn selector_problem(
         let namespace = scope.filter(|namespace| *namespace != home)?;
         let mut reason = format!("{namespace} has no such gateway; for the mesh's own, move it to {home}");
         if namespace == gateway.unused_names().namespace() {
-            reason = format!("{reason}, because {}", gateways::remedy(gateway));
+            reason = format!("{reason}, because {}", gateway_names::remedy(gateway));
         } else if namespace == IngressNamespace::IstioIngress.as_str() {
             reason = format!("{reason}, or set {INGRESS_NAMES_VALUE}");
         }
