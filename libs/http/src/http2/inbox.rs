@@ -17,12 +17,17 @@ use bytes::Bytes;
 use h2::RecvStream;
 use http::HeaderMap;
 
-use crate::{BodyError, memory::Charge};
+use crate::{
+    BodyError,
+    memory::{self, Charge},
+};
 
 /// The most unread bytes of a thread. Beyond it, the streams that were not read for the longest time fail.
 pub(super) const MAX_UNREAD: usize = 384 << 20;
 /// The size up to which small frames are joined.
 const PIECE: usize = 16 << 10;
+/// A reader gets small frames together, until they have this size.
+const MAX_JOINED: usize = 3 * PIECE;
 
 thread_local! {
     /// The unread bytes of all streams.
@@ -183,13 +188,16 @@ impl Inbox {
 
     /// Returns the next data. `None`: only trailers may follow.
     pub(super) fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, BodyError>> {
-        let data =
-            if self.unread > 0 { Some(self.pop()) } else { ready!(self.stream()?.poll_data(context)).transpose()? };
-        if let Some(data) = &data {
-            // What was read makes room for more as soon as the next hop takes it.
-            self.release(data.len());
-        }
-        Poll::Ready(Ok(data))
+        let data = if self.unread > 0 {
+            self.pop()
+        } else {
+            let stream = self.stream()?;
+            let Some(first) = ready!(stream.poll_data(context)).transpose()? else { return Poll::Ready(Ok(None)) };
+            join_arrived(stream, first)
+        };
+        // What was read makes room for more as soon as the next hop takes it.
+        self.release(data.len());
+        Poll::Ready(Ok(Some(data)))
     }
 
     pub(super) fn poll_trailers(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<HeaderMap>, BodyError>> {
@@ -199,6 +207,27 @@ impl Inbox {
     pub(super) fn is_ended(&self) -> bool {
         self.unread == 0 && self.stream.as_ref().is_some_and(RecvStream::is_end_stream)
     }
+}
+
+/// Joins a small frame with those that have arrived behind it. The copy is cheaper than their ways through the next hops.
+fn join_arrived(stream: &mut RecvStream, first: Bytes) -> Bytes {
+    if first.len() > PIECE / 2 {
+        return first;
+    }
+    let arrived = stream.flow_control().used_capacity();
+    if arrived <= first.len() || memory::is_spent() {
+        return first;
+    }
+    let mut joined = Vec::with_capacity(arrived.min(MAX_JOINED + PIECE));
+    joined.extend_from_slice(&first);
+    let mut context = Context::from_waker(Waker::noop());
+    // An error stays with the stream, so the reader gets it after this data.
+    while joined.len() < arrived.min(MAX_JOINED)
+        && let Poll::Ready(Some(Ok(data))) = stream.poll_data(&mut context)
+    {
+        joined.extend_from_slice(&data);
+    }
+    joined.into()
 }
 
 impl Drop for Inbox {
@@ -212,6 +241,24 @@ mod tests {
     use std::future::poll_fn;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn small_frames_that_have_arrived_are_read_together_and_none_is_awaited() {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (mut client, connection) = h2::client::handshake(near).await.unwrap();
+        tokio::spawn(connection);
+        let mut server = h2::server::handshake(far).await.unwrap();
+        let (_response, mut upload) = client.send_request(http::Request::new(()), false).unwrap();
+        for message in ["one", "two", "three"] {
+            upload.send_data(message.into(), false).unwrap();
+        }
+        let (request, _respond) = server.accept().await.unwrap().unwrap();
+        // The paused clock advances once all frames are delivered.
+        tokio::time::timeout(std::time::Duration::from_secs(1), server.accept()).await.unwrap_err();
+        let mut inbox = Inbox::new(request.into_body(), Rc::default());
+        assert_eq!(poll_fn(|context| inbox.poll_data(context)).await.unwrap().unwrap(), "onetwothree");
+        assert_eq!(inbox.stream().unwrap().flow_control().used_capacity(), 0);
+    }
 
     #[tokio::test]
     async fn above_the_limit_the_stream_that_was_not_read_for_longest_fails() {
