@@ -47,7 +47,7 @@ fn only_the_parts_that_changed_are_decoded_again() {
 #[test]
 fn a_summary_of_the_first_format_is_read() {
     let summary = Sample::new(3, 3).summary(2);
-    let stored = crate::tests::golden("formats/summary-1.bin", &summary.encode());
+    let stored = include_bytes!("../../formats/summary-1.bin").to_vec();
     let read = Summary::default().decode_next(&stored).unwrap();
     assert_eq!((&read.status.peers, &*read.catalog), (&summary.status.peers, &*summary.catalog));
     assert_eq!((&*read.config, &*read.trust), (&*summary.config, &*summary.trust));
