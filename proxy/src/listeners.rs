@@ -43,7 +43,7 @@ use crate::{
     },
     protocol::{
         detect::{Detected, detect_within},
-        http_server::{Patches, drain_announced, serve_http},
+        http_server::{Patches, drain_announced, patches_change, serve_http},
     },
     routing::route::destination::Called,
     snapshot::ServiceState,
@@ -168,15 +168,23 @@ async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: 
         ClientEntry::Address(to) => Some(to.port()),
         ClientEntry::ExplicitProxy | ClientEntry::Static(_) => None,
     };
-    let mut patches =
-        shared.filters.chain(Direction::Outbound).and_then(|chain| Patches::of(&chain, port.as_slice(), ""));
+    let current =
+        || shared.filters.chain(Direction::Outbound).and_then(|chain| Patches::of(&chain, port.as_slice(), ""));
+    let outdated = patches_change(&shared, current);
+    let shutdown = async {
+        tokio::select! {
+            () = drain_announced(&shared) => {}
+            () = outdated => {}
+        }
+    };
+    let mut patches = current();
     // At the explicit proxy, only the request says which port it is for.
     if let Some(patches) = &mut patches
         && matches!(*entry, ClientEntry::ExplicitProxy)
     {
         patches.options.strips_host_port = None;
     }
-    serve_http(stream, OutboundService { worker, entry, downstream }, patches, drain_announced(&shared)).await;
+    serve_http(stream, OutboundService { worker, entry, downstream }, patches, shutdown).await;
 }
 
 #[derive(Clone)]

@@ -28,7 +28,7 @@ use crate::{
     protocol::{
         body::upload::Upload,
         headers::{EXTERNAL_ADDRESS, add_missing_host},
-        http_server::{DRAIN_PROPAGATION, Patches, drain_announced, serve_http},
+        http_server::{DRAIN_PROPAGATION, Patches, drain_announced, patches_change, serve_http},
         mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
         response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
     },
@@ -48,7 +48,6 @@ where
 {
     let arrival = caller.arrival(&caller.application.borrow());
     let ports = [arrival.destination.port()];
-    let patches = worker.shared.filters.chain(Direction::Inbound).and_then(|chain| Patches::of(&chain, &ports, ""));
     let permit = match security::admit_http_connection(&worker, arrival) {
         Ok(permit) => permit,
         Err(reason) => return caller.record_refusal(&worker, reason),
@@ -57,8 +56,11 @@ where
     let is_from_istio = caller.client.is_from_istio();
     let shared = Arc::clone(&worker.shared);
     let unready = shared.readiness.next_unready();
+    let patches = || shared.filters.chain(Direction::Inbound).and_then(|chain| Patches::of(&chain, &ports, ""));
+    let outdated = patches_change(&shared, patches);
     let shutdown = async {
         tokio::select! {
+            () = outdated => {}
             () = drain_announced(&shared) => {}
             // A client's sidecar can use other endpoints. A client without one keeps its connection, as it would
             // without a mesh.
@@ -69,7 +71,7 @@ where
         }
     };
     let service = InboundService { worker, caller: Rc::new(caller) };
-    permit.unless_terminated(pin!(serve_http(stream, service, patches, shutdown))).await;
+    permit.unless_terminated(pin!(serve_http(stream, service, patches(), shutdown))).await;
 }
 
 #[derive(Clone)]

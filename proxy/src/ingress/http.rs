@@ -35,7 +35,7 @@ use crate::{
     outbound,
     protocol::{
         headers::add_missing_host,
-        http_server::{IDLE_TIMEOUT, Patches, serve_http},
+        http_server::{IDLE_TIMEOUT, Patches, patches_change, serve_http},
         response::Pending,
     },
     routing::{
@@ -122,11 +122,13 @@ impl Connection {
         let permit = self.peer.is_of_mesh.then(|| security::admit_http_connection(&self.worker, self.arrival.clone()));
         let permit = permit.transpose().map_err(RefusalReason::Security)?;
         let terminated = OptionFuture::from(permit.as_ref().map(Permit::terminated));
+        let outdated = patches_change(&self.worker.shared, || self.patches());
         let patches = self.patches();
         let has_default_timeout = patches.as_ref().is_none_or(|patches| patches.idle_timeout.is_none());
         let shutdown = async {
             tokio::select! {
                 () = drain::connection_ends(&self.worker.shared) => {}
+                () = outdated => {}
                 () = self.idle(), if has_default_timeout => {}
             }
         };

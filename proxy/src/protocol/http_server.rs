@@ -34,6 +34,14 @@ pub(crate) async fn drain_announced(shared: &Shared) {
     tokio::time::sleep(DRAIN_PROPAGATION).await;
 }
 
+/// Completes when `patches` returns something else than at the call. A connection keeps the patches with which it began, so
+/// it has to make way for a new connection then, as in Envoy.
+pub(crate) fn patches_change(shared: &Shared, patches: impl Fn() -> Option<Box<Patches>>) -> impl Future<Output = ()> {
+    let mut changes = shared.filters.changes();
+    let first = patches();
+    async move { while changes.changed().await.is_ok() && patches() == first {} }
+}
+
 /// Serves HTTP/1.1 or HTTP/2, by the client's first bytes. When `shutdown` completes, the connection takes no new
 /// requests and closes after the last open one.
 pub(crate) async fn serve_http<S>(

@@ -116,9 +116,15 @@ async fn compare(context: &str, cases: &[(&str, String, &str)]) {
         let mut places = vec![("Envoy", envoy.listener(index)), ("the ingress", ingress.port(8080))];
         places.extend((context == "ANY").then_some(("sidecars", service)));
         for (place, to) in places {
-            let lines = observe(to, request).await;
-            let is_seen = lines.iter().any(|line| line == wanted.trim_start_matches('!'));
-            assert_ne!(is_seen, wanted.starts_with('!'), "{fields} at {place}: {wanted}: {:.500}", lines.join("|"));
+            let holds = |lines: &[String]| {
+                lines.iter().any(|line| line == wanted.trim_start_matches('!')) != wanted.starts_with('!')
+            };
+            let mut lines = observe(to, request).await;
+            // The request may have been the last on a connection between two proxies that had the previous options.
+            if !holds(&lines) {
+                lines = observe(to, request).await;
+            }
+            assert!(holds(&lines), "{fields} at {place}: {wanted}: {:.500}", lines.join("|"));
         }
     }
 }

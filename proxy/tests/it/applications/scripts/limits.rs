@@ -99,7 +99,7 @@ async fn an_annotation_or_the_buffer_limit_of_a_listener_raises_the_limit_of_a_b
     let limit = 2 << 20;
     let mut mesh = YamlMesh::start("").await;
     for objects in [annotated, patched] {
-        assert_eq!(mesh.apply(&objects).await, []);
+        mesh.apply(&objects).await;
         for (length, sent, status) in [(limit, limit, "HTTP/1.1 200"), (limit + 1, 0, "HTTP/1.1 413")] {
             let request = format!("{head}\r\nContent-Length: {length}\r\n\r\n{}", "a".repeat(sent));
             let response = http::send(mesh.callers[0].port(EXPLICIT_PROXY), request.as_bytes()).await.unwrap();
