@@ -75,10 +75,18 @@ pub enum Found {
 /// # Errors
 /// Fails if the kernel or a privilege is missing, or if the rules are not active afterwards.
 pub fn ensure(rules: &Rules) -> Result<Found, Error> {
+    ensure_for_listener(rules, ports::INBOUND)
+}
+
+/// As [`ensure`], for an inbound listener at any port. It gets the connections to [`ports::INBOUND`] too.
+///
+/// # Errors
+/// Those of [`ensure`].
+pub fn ensure_for_listener(rules: &Rules, listener: u16) -> Result<Found, Error> {
     if rules.inbound || rules.outbound.is_some() {
         netlink::prepare_with_mark(Some(REPLY_MARK))?;
     }
-    let table = Table::new(rules);
+    let table = Table::new(rules, listener);
     let found = table.compare()?;
     if found != Found::Same {
         if rules.outbound.is_some() {
@@ -115,16 +123,16 @@ struct Table {
 }
 
 impl Table {
-    fn new(rules: &Rules) -> Self {
+    fn new(rules: &Rules, listener: u16) -> Self {
         let from_proxy = from_proxy();
         let dial = format!("iifname \"lo\" {from_proxy} ct direction original ct mark set {REPLY_MARK:#x}");
         let answer = format!("ct direction reply ct mark {REPLY_MARK:#x} meta mark set {REPLY_MARK:#x}");
-        let redirect = format!("redirect to :{}", ports::INBOUND);
+        let redirect = format!("redirect to :{listener}");
         let chains = [
             chain("outbound", "nat hook output priority -100", &outbound(rules, &from_proxy)),
-            chain("inbound", "nat hook prerouting priority -100", &inbound(rules, &redirect)),
+            chain("inbound", "nat hook prerouting priority -100", &inbound(rules, listener, &redirect)),
             // NAT sees only the first packet of a flow. A SYN that fits a known flow would reach the application.
-            chain("guard", "filter hook input priority 0", &inbound(rules, "reject with tcp reset")),
+            chain("guard", "filter hook input priority 0", &guard(rules, listener)),
             chain("zones", "filter hook output priority -300", &zones(rules, &from_proxy)),
             chain("dials", "filter hook prerouting priority -150", &[dial]),
             chain("answers", "route hook output priority -150", &[answer]),
@@ -175,8 +183,10 @@ fn outbound(rules: &Rules, from_proxy: &str) -> Vec<String> {
 }
 
 /// Returns the rules that apply `verdict` to each new inbound connection that is captured.
-fn inbound(rules: &Rules, verdict: &str) -> Vec<String> {
-    if !rules.inbound {
+fn inbound(rules: &Rules, listener: u16, verdict: &str) -> Vec<String> {
+    // Callers dial the usual port for as long as the pod is served, also while it joins or leaves.
+    let is_moved = listener != ports::INBOUND && rules.outbound.is_some();
+    if !rules.inbound && !is_moved {
         return vec![];
     }
     let mut lines = vec![UNLESS_SYN.to_owned()];
@@ -186,14 +196,28 @@ fn inbound(rules: &Rules, verdict: &str) -> Vec<String> {
             format!("{family} saddr {address} tcp sport {}-{}", PROBE_SOURCE_PORTS.start(), PROBE_SOURCE_PORTS.end());
         lines.extend(rules.probe_ports.iter().map(|port| format!("{from_kubelet} tcp dport {port} return")));
     }
+    if is_moved {
+        lines.push(format!("iifname != \"lo\" tcp dport {} {verdict}", ports::INBOUND));
+    }
+    if !rules.inbound {
+        return lines;
+    }
     let render = |rule: &Rule| {
         let conditions = rule.matches.iter().map(|condition| nft::render_match(condition, Hook::NatPrerouting));
         let verdict = if rule.target == Target::Return { "return" } else { verdict };
         format!("{} {verdict}", Vec::from_iter(conditions).join(" "))
     };
-    lines.extend(
-        rules::inbound(&rules.settings, &[ports::INBOUND], Target::Redirect(ports::INBOUND)).iter().map(render),
-    );
+    lines.extend(rules::inbound(&rules.settings, &[listener], Target::Redirect(listener)).iter().map(render));
+    lines
+}
+
+fn guard(rules: &Rules, listener: u16) -> Vec<String> {
+    const RESET: &str = "reject with tcp reset";
+    let mut lines = inbound(rules, listener, RESET);
+    if listener != ports::INBOUND {
+        // The proxy would take this port for the application's, and dial itself without end.
+        lines.insert(0, format!("tcp dport {listener} ct state new ct status & dnat == 0 {RESET}"));
+    }
     lines
 }
 
@@ -226,7 +250,7 @@ mod tests {
 
     #[test]
     fn the_proxy_is_known_by_its_mark_and_has_no_port_but_the_inbound_one() {
-        let text = Table::new(&enrolled()).text;
+        let text = Table::new(&enrolled(), ports::INBOUND).text;
         assert!(text.contains("meta mark & 0xfff == 0x539 return\n") && !text.contains("skuid"), "{text}");
         assert!(
             text.contains("udp dport 53 redirect to :40053\n") && text.contains("tcp redirect to :40001\n"),
@@ -240,13 +264,14 @@ mod tests {
             "tcp dport 9 return",
             "meta l4proto tcp drop",
         ];
-        assert_eq!(inbound(&enrolled(), "drop"), expected);
+        assert_eq!(inbound(&enrolled(), ports::INBOUND, "drop"), expected);
     }
 
     #[test]
     fn another_version_of_the_table_is_no_damage() {
-        let table = Table::new(&enrolled());
-        let moved = Table::new(&Rules { outbound: Some(ListenerPorts { outbound: 1, dns: 2 }), ..enrolled() });
+        let table = Table::new(&enrolled(), ports::INBOUND);
+        let moved =
+            Table::new(&Rules { outbound: Some(ListenerPorts { outbound: 1, dns: 2 }), ..enrolled() }, ports::INBOUND);
         assert_eq!(table.compare_with(&table.text), Found::Same);
         assert_eq!(table.compare_with(&moved.text), Found::Other);
         assert_eq!(table.compare_with(&table.text.replace("tcp dport 9 return", "")), Found::Damaged);

@@ -12,7 +12,7 @@ use isthmus_capture::{
     Options, Settings,
     ambient::{self, Rules},
 };
-use isthmus_core::model::NodePod;
+use isthmus_core::{model::NodePod, ports};
 
 use super::{
     connections::Connections,
@@ -56,9 +56,10 @@ impl Site {
             }
             Job::Recall => self.markers.read(&self.uid).map(Done::Recalled).map(Output::Done),
             Job::Locate(pod) => namespaces.run(move |procfs| self.locate(&pod, procfs)).await.map(Output::Done),
-            Job::Listen(ports) => {
-                let bind =
-                    move |procfs: &Procfs| enter_pod(procfs, &self.namespace).and_then(|()| Listeners::bind(ports));
+            Job::Listen { inbound_port, preferred } => {
+                let bind = move |procfs: &Procfs| {
+                    enter_pod(procfs, &self.namespace).and_then(|()| Listeners::bind_at(inbound_port, preferred))
+                };
                 namespaces.run(bind).await.map(Output::Bound)
             }
             Job::Write(plan) => namespaces.run(move |procfs| self.write(plan, procfs)).await.map(Output::Done),
@@ -88,7 +89,8 @@ impl Site {
         if previous.as_ref() != Some(&marker) {
             self.markers.write(&self.uid, &marker)?;
         }
-        let found = ambient::ensure(&rules)?;
+        let inbound_port = self.listeners.as_deref().map_or(ports::INBOUND, Listeners::inbound_port);
+        let found = ambient::ensure_for_listener(&rules, inbound_port)?;
         let are_listening = self.listeners.as_ref().is_none_or(|listeners| listeners.are_listening());
         Ok(Done::Written { plan, found, older_connections: marker.older_connections.len(), are_listening })
     }

@@ -24,6 +24,7 @@ const PORT_ATTEMPTS: usize = 16;
 pub struct Listeners {
     sockets: Vec<(Listener, Socket)>,
     ports: ListenerPorts,
+    inbound_port: u16,
 }
 
 impl Listeners {
@@ -33,6 +34,14 @@ impl Listeners {
     /// # Errors
     /// [`CaptureError::InboundPortInUse`] or [`CaptureError::Listen`].
     pub fn bind(preferred: ListenerPorts) -> Result<Self, CaptureError> {
+        Self::bind_at(ports::INBOUND, preferred)
+    }
+
+    /// As [`Self::bind`], with this inbound port. For 0 the kernel picks it.
+    ///
+    /// # Errors
+    /// Those of [`Self::bind`].
+    pub fn bind_at(inbound_port: u16, preferred: ListenerPorts) -> Result<Self, CaptureError> {
         let mut everywhere = vec![IpAddr::from(Ipv4Addr::UNSPECIFIED)];
         let mut loopback = vec![IpAddr::from(Ipv4Addr::LOCALHOST)];
         if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
@@ -40,7 +49,7 @@ impl Listeners {
             loopback.push(Ipv6Addr::LOCALHOST.into());
         }
         // The fixed port comes first. Of two generations that try at once, only one gets it.
-        let mut sockets = bind_all(&everywhere, &[Listener::Inbound], ports::INBOUND).map_err(|error| {
+        let mut sockets = bind_all(&everywhere, &[Listener::Inbound], inbound_port).map_err(|error| {
             if is_in_use(&error) { CaptureError::InboundPortInUse } else { CaptureError::Listen(error) }
         })?;
         sockets.extend(bind_free(&loopback, &[Listener::Outbound], preferred.outbound)?);
@@ -64,15 +73,21 @@ impl Listeners {
             let found = sockets.iter().find(|(kind, _)| *kind == wanted);
             port_of(&found.ok_or_else(|| io::Error::other(format!("{} is missing", wanted.as_str_name())))?.1)
         };
-        port(Listener::Inbound)?;
+        let inbound_port = port(Listener::Inbound)?;
         let ports = ListenerPorts { outbound: port(Listener::Outbound)?, dns: port(Listener::DnsUdp)? };
-        Ok(Self { sockets, ports })
+        Ok(Self { sockets, ports, inbound_port })
     }
 
     /// Returns the ports to which the rules redirect.
     #[must_use]
     pub fn ports(&self) -> ListenerPorts {
         self.ports
+    }
+
+    /// Returns the port of the inbound listener.
+    #[must_use]
+    pub fn inbound_port(&self) -> u16 {
+        self.inbound_port
     }
 
     /// Returns the purpose of each descriptor.

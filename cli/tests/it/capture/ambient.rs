@@ -247,3 +247,24 @@ fn damage_is_told_from_a_change_and_the_guard_resets_what_is_not_redirected() {
     let second = inside(&setup.pod, || Listeners::bind(ListenerPorts::default()));
     assert!(matches!(second, Err(CaptureError::InboundPortInUse)), "{second:?}");
 }
+
+#[test]
+fn a_listener_at_another_port_gets_all_connections_and_cannot_be_dialled() {
+    let mut setup = TestSetup::new();
+    let moved = inside(&setup.pod, || Listeners::bind_at(0, ListenerPorts::default())).unwrap();
+    let _holder_of_the_usual_port = std::mem::replace(&mut setup.listeners, moved);
+    let port = setup.listeners.inbound_port();
+    for (inbound, dialled) in [(false, 15006), (true, 15006), (true, 80)] {
+        let rules = setup.rules(true, inbound);
+        inside(&setup.pod, || ambient::ensure_for_listener(&rules, port)).unwrap();
+        for family in families() {
+            let client = inside(&setup.outside, || TcpStream::connect((family.pod, dialled))).unwrap();
+            let (_, from) = TcpListener::from(setup.listener(Listener::Inbound, &family)).accept().unwrap();
+            assert_eq!(from.ip(), client.local_addr().unwrap().ip());
+            for place in [&setup.outside, &setup.pod] {
+                let refused = inside(place, || TcpStream::connect((family.pod, port))).unwrap_err();
+                assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+            }
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::model::node_pod::Mode;
+use isthmus_core::{model::node_pod::Mode, ports};
 
 use super::{Action, Context, Instance, Job, Origin, Phase, Pod, Rules};
 use crate::{
@@ -179,7 +179,9 @@ impl Pod {
             (None, _) if !context.role.is_leader => return None,
             (None, Some(holder)) if holder.has_precedence || context.role.is_terminating => return None,
             (None, Some(holder)) => Some(Job::Borrow(holder.name.clone())),
-            (None, None) => Some(Job::Listen(self.rules.as_ref()?.ports)),
+            (None, None) => {
+                Some(Job::Listen { inbound_port: self.inbound_port(), preferred: self.rules.as_ref()?.ports })
+            }
         };
         // The kubelet reports no address until the plugin has returned, and the rules must be active by then.
         if self.location.is_some() || (self.origin == Origin::Plugin && obtain.is_some()) {
@@ -187,6 +189,12 @@ impl Pod {
         }
         let pod = context.listed.as_ref()?;
         pod.ambient()?.addresses.first().map(|_| Job::Locate(Arc::clone(pod)))
+    }
+
+    /// A retired instance frees the usual port soon. If the failure lasts, the application has the port, and the pod must not
+    /// stay unprotected for that.
+    fn inbound_port(&self) -> u16 {
+        if self.failure.as_ref().is_some_and(|failure| failure.is_reported) { 0 } else { ports::INBOUND }
     }
 
     fn rules_job(&self, rules: &Rules, goal: Goal, context: &Context) -> Option<Job> {

@@ -46,8 +46,8 @@ pub(crate) enum Job {
     Recall,
     /// Check that the namespace has the pod's address, and work out its nameservers.
     Locate(Arc<NodePod>),
-    /// Make the listeners, on these ports if they are free.
-    Listen(ListenerPorts),
+    /// Make the listeners, on the preferred ports if they are free. For an inbound port of 0 the kernel picks it.
+    Listen { inbound_port: u16, preferred: ListenerPorts },
     /// Get the listeners of the generation with this name.
     Borrow(String),
     /// Write the marker, and make the rules active.

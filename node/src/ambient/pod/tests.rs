@@ -100,9 +100,10 @@ impl Node {
         match job {
             Job::Recall => Ok(Done::Recalled(self.marker.clone())),
             Job::Locate(_) => Ok(Done::Located(Location { address: [10, 0, 0, 7].into(), nameservers: vec![] })),
-            Job::Listen(_) | Job::Borrow(_) => {
-                log.push(if matches!(job, Job::Listen(_)) { "listen" } else { "borrow" }.into());
-                self.is_port_free.then_some(Done::Listening { id: 1, ports: PORTS }).ok_or_else(|| "in use".into())
+            Job::Listen { .. } | Job::Borrow(_) => {
+                log.push(if matches!(job, Job::Listen { .. }) { "listen" } else { "borrow" }.into());
+                let is_free = self.is_port_free || matches!(job, Job::Listen { inbound_port: 0, .. });
+                is_free.then_some(Done::Listening { id: 1, ports: PORTS }).ok_or_else(|| "in use".into())
             }
             Job::Write(plan) => {
                 let parts = [(plan.stage.outbound, " out"), (plan.stage.inbound, " in"), (plan.stage.gate, " gate")];
@@ -306,7 +307,7 @@ fn a_terminating_generation_borrows_nothing() {
 }
 
 #[test]
-fn a_port_in_use_is_reported_once_that_lasts_and_nothing_is_redirected() {
+fn a_port_in_use_is_reported_once_that_lasts_and_the_pod_is_captured_at_another_port() {
     let mut node = Node::new(Origin::Unknown, ambient(true));
     node.is_port_free = false;
     for seconds in [0, 1, 1, 1] {
@@ -317,4 +318,5 @@ fn a_port_in_use_is_reported_once_that_lasts_and_nothing_is_redirected() {
     node.after(1);
     assert_eq!(node.events, [Event::Failed { cause: "in use".into(), is_new: true }]);
     assert_eq!(node.pod.error(), Some("in use"));
+    assert_eq!(node.after(4), ["listen", "add 1", "rules out in"]);
 }
