@@ -84,17 +84,19 @@ class Secret:
 
     def signs(self, files: Files, seconds: float) -> None:
         self.wait_finding(f"Secret {SYSTEM}/{SECRET} signs", seconds)
-        check_signer(self.cluster, files)
+        # Check has asked one replica of control. The other may have read the Secret up to ten seconds later.
+        eventually("the authority signs for a new pod", lambda: check_signer(self.cluster, files), DETECTION)
         check_outbound_calls(self.mesh, self.cluster)
         eventually("check finds nothing", lambda: self.mesh.isthmus(self.cluster, "check"))
 
 
-def check_signer(cluster: Cluster, files: Files) -> None:
-    """A new pod gets a certificate that this authority signed."""
+def check_signer(cluster: Cluster, files: Files) -> str:
+    """A new pod gets a certificate that this authority signed. Returns its name."""
     pod = restarted_pod(cluster)
     signer = signer_of(cluster, pod)
     if signer != key_id(files):
         raise Failed(f"the certificate of {pod} is signed by {signer}, not by {key_id(files)}")
+    return pod
 
 
 def invalid(secret: Secret, root: Root, other_root: Root, valid: Files) -> None:
