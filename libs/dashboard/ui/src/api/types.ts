@@ -133,6 +133,7 @@ export interface Api {
   token_revoked: TokenRevoked;
   trace: Trace;
   trace_request: TraceRequest;
+  traffic: Costs;
   trust: Trust;
 }
 /**
@@ -1854,6 +1855,122 @@ export interface TraceRequest {
    * A service, as `namespace/name`.
    */
   to: string;
+}
+/**
+ * The bytes between clusters in about the last hour.
+ */
+export interface Costs {
+  /**
+   * The clusters whose callers are missing, because they do not report or run a release before 0.4.0.
+   */
+  missing: string[];
+  /**
+   * The number of further rows.
+   */
+  omitted: number;
+  /**
+   * What tunnels have sent besides the bytes of streams, whatever the question selects.
+   */
+  overhead: Usage;
+  /**
+   * The prices, if any is above 0.
+   */
+  prices: Prices | null;
+  /**
+   * The dearest first, and then the largest.
+   */
+  rows: CostRow[];
+  /**
+   * The sum of all rows, with the omitted ones.
+   */
+  total: Usage;
+  /**
+   * The longest time that a cluster has counted. A control plane begins anew when it starts.
+   */
+  window_ms: number;
+}
+/**
+ * Bytes and their cost.
+ */
+export interface Usage {
+  /**
+   * Those that crossed zones between the caller and its gateway.
+   */
+  caller_cross_zone_bytes: number;
+  /**
+   * What these bytes cost.
+   */
+  cost: number | null;
+  /**
+   * Those of both that went to another region.
+   */
+  cross_region_bytes: number;
+  /**
+   * The part that crossed zones at least once, among the bytes of which that is known.
+   */
+  cross_zone_ratio: number | null;
+  /**
+   * Those that crossed zones between two gateways in one region.
+   */
+  link_cross_zone_bytes: number;
+  /**
+   * What 30 days cost at the same rate.
+   */
+  monthly_cost: number | null;
+  /**
+   * From services to callers.
+   */
+  received_bytes: number;
+  /**
+   * From callers to services.
+   */
+  sent_bytes: number;
+  /**
+   * Those that crossed zones between the remote gateway and the endpoint.
+   */
+  server_cross_zone_bytes: number;
+}
+/**
+ * What the transfer of a gigabyte costs.
+ */
+export interface Prices {
+  /**
+   * From one region to another.
+   */
+  between_regions: number;
+  /**
+   * For each crossing between two zones of a region.
+   */
+  between_zones: number;
+  /**
+   * The unit of all amounts.
+   */
+  currency: string;
+}
+/**
+ * The bytes of some calls. A name is `null` if the row sums over it, and `other` for calls beyond the limits.
+ */
+export interface CostRow {
+  /**
+   * The caller's `namespace/service account`.
+   */
+  caller: string | null;
+  /**
+   * The caller's cluster.
+   */
+  from: string | null;
+  /**
+   * The service that it calls.
+   */
+  service: string | null;
+  /**
+   * The cluster that serves it.
+   */
+  to: string | null;
+  /**
+   * Its bytes and their cost.
+   */
+  usage: Usage;
 }
 /**
  * Certificates, and who accepts them.
