@@ -55,7 +55,10 @@ fn missing_roots(mesh: &Mesh<'_>) -> Option<Finding> {
          --from-file=root-cert.pem=FILE`",
         elsewhere.as_deref().unwrap_or("a namespace of Istio's workloads")
     );
-    Some(Finding::new(Level::Error, "Roots", istio.config_map, reason).remedy(remedy))
+    // Without an istiod here, nothing shows whether the roots will still be written. A move needs an installation, so
+    // none starts without them.
+    let level = if mesh.is_installed || istio.istiod.is_some() { Level::Error } else { Level::Warning };
+    Some(Finding::new(level, "Roots", istio.config_map, reason).remedy(remedy))
 }
 
 fn shared_container_name(mesh: &Mesh<'_>) -> Option<Finding> {

@@ -79,3 +79,12 @@ fn the_pods_of_a_bound_entry_move_before_their_callers() {
     }
     assert_eq!(with_code(&cluster, "WiderPolicy"), ["error WiderPolicy ServiceEntry data/db: front"]);
 }
+
+#[test]
+fn missing_roots_block_a_cluster_without_istiod_once_it_could_move() {
+    let mut cluster = Cluster::new();
+    cluster.0.retain(|object| object["metadata"]["name"] != "istio-ca-root-cert");
+    assert_eq!(cluster.findings(), ["warning Roots ConfigMap istio-system/istio: all"]);
+    cluster.install(&["istio.coexist=true".into()]);
+    assert_eq!(cluster.findings(), ["error Roots ConfigMap istio-system/istio: all"]);
+}
