@@ -76,7 +76,11 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     let kind = kind_of(object);
     // Istio applies a DestinationRule of a third namespace to no other callers either, whatever its `exportTo` says.
     if kind == "VirtualService" && code == "Unsupported" && message.field == "spec.exportTo" {
-        return reach::of_export(Finding { code: "RouteScope", ..finding(message, Level::Error, object) }, object);
+        return reach::of_export(
+            Finding { code: "RouteScope", ..finding(message, Level::Error, object) },
+            object,
+            mesh,
+        );
     }
     if !is_loss(message, object, mesh) {
         let mut warning = finding(message, message.level.min(Level::Warning), object);
@@ -91,7 +95,7 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     if kind == "DestinationRule" && reach::is_applied_by_callers(object) {
         reach::of_destination_rule(error, object, mesh)
     } else if reach::is_applied_by_callers(object) {
-        reach::of_export(error, object)
+        reach::of_export(error, object, mesh)
     } else if reach::is_applied_by_gateways(object) {
         reach::of_gateways(error, mesh)
     } else {

@@ -75,19 +75,35 @@ pub fn of_gateways(finding: Finding, mesh: &Mesh<'_>) -> Finding {
 }
 
 /// Extends a finding to the namespaces to which its object is exported.
-pub fn of_export(finding: Finding, object: &Value) -> Finding {
-    let exported: Vec<_> = list_at(object, "/spec/exportTo").iter().filter_map(Value::as_str).collect();
+pub fn of_export(finding: Finding, object: &Value, mesh: &Mesh<'_>) -> Finding {
+    let own = list_at(object, "/spec/exportTo");
+    let entries = if own.is_empty() { default_export(object, mesh) } else { own };
+    let exported: Vec<_> = entries.iter().filter_map(Value::as_str).collect();
     if exported.is_empty() || exported.contains(&"*") {
         return finding.in_all_namespaces();
     }
     finding.in_namespaces(exported.into_iter().map(|name| if name == "." { namespace_of(object) } else { name }))
 }
 
+/// Returns the `exportTo` that the `meshConfig` gives an object without one.
+fn default_export<'a>(object: &Value, mesh: &'a Mesh<'_>) -> &'a [Value] {
+    let field = match kind_of(object) {
+        "VirtualService" => "/defaultVirtualServiceExportTo",
+        "DestinationRule" => "/defaultDestinationRuleExportTo",
+        _ => "/defaultServiceExportTo",
+    };
+    let entries = list_at(&mesh.mesh_config.accepted, field);
+    // Only a default with "." is certain to keep the object from other namespaces in Istio.
+    if entries.iter().any(|entry| entry == ".") { entries } else { &[] }
+}
+
 /// Extends a finding to the namespaces that call the host of its DestinationRule, and that apply the rule.
 pub fn of_destination_rule(finding: Finding, rule: &Value, mesh: &Mesh<'_>) -> Finding {
     let own = namespace_of(rule);
     // The objects do not show who calls a wildcard or a host outside the cluster.
-    let Some(service) = service_of(text_at(rule, "/spec/host"), own, mesh) else { return of_export(finding, rule) };
+    let Some(service) = service_of(text_at(rule, "/spec/host"), own, mesh) else {
+        return of_export(finding, rule, mesh);
+    };
     // Istio looks for a rule in the caller's namespace, in that of the service, and in the root namespace.
     if own != service.0 && own != mesh.istio.root_namespace() {
         return finding;
@@ -101,7 +117,7 @@ pub fn of_destination_rule(finding: Finding, rule: &Value, mesh: &Mesh<'_>) -> F
     if mesh.objects.of_kind("VirtualService").iter().any(is_routed_by_gateway) {
         affected.extend(mesh.namespaces.iter().filter(|(_, it)| it.has(Mode::Gateway)).map(|(name, _)| *name));
     }
-    let exported = of_export(finding.clone(), rule);
+    let exported = of_export(finding.clone(), rule, mesh);
     affected.retain(|name| exported.all_namespaces || exported.namespaces.contains(*name));
     finding.in_namespaces(affected)
 }

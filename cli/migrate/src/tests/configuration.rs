@@ -138,3 +138,14 @@ fn rules_and_scrapes_that_rely_on_envoy_get_a_warning() {
     let expected = ["PodMonitor", "PrometheusRule"].map(|kind| format!("warning Monitoring {kind} plain/envoy: all"));
     assert_eq!(Cluster::with([rule, scrape]).findings(), expected);
 }
+
+#[test]
+fn a_refused_route_reaches_only_as_far_as_the_default_exports_it() {
+    let mut refused = route("billing/ledger", "ledger");
+    refused["spec"]["http"][0]["timeuot"] = "1s".into();
+    let mut cluster = Cluster::with([refused]);
+    cluster.set_mesh_config(json!({ "defaultVirtualServiceExportTo": ["."] }));
+    assert_eq!(cluster.findings(), ["error Invalid VirtualService billing/ledger: billing"]);
+    cluster.get("VirtualService billing/ledger")["spec"]["exportTo"] = json!(["*"]);
+    assert_eq!(cluster.findings(), ["error Invalid VirtualService billing/ledger: all"]);
+}
