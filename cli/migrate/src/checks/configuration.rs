@@ -36,7 +36,7 @@ pub fn findings(mesh: &Mesh<'_>) -> Result<Vec<Finding>> {
         }
         match message.file.parse().ok().and_then(|index: usize| objects.get(index)) {
             Some(object) if is_only_true_of_files(&message, object) => {}
-            Some(object) => findings.push(of_object(&message, object, mesh)),
+            Some(object) => findings.extend(defer_for_gateways(of_object(&message, object, mesh), object, mesh)),
             // The message is about the `meshConfig`, which has no object of its own.
             None => findings.push(finding(&message, message.level, mesh.istio.config_map).in_all_namespaces()),
         }
@@ -96,11 +96,34 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
         reach::of_destination_rule(error, object, mesh)
     } else if reach::is_applied_by_callers(object) {
         reach::of_export(error, object, mesh)
-    } else if reach::is_applied_by_gateways(object) {
-        reach::of_gateways(error, mesh)
+    } else if reach::is_applied_by_gateways(object, mesh) {
+        reach::of_gateways(error, object, mesh)
     } else {
         reach::of_selector(error, object, mesh)
     }
+}
+
+/// Splits a warning off an error, for the namespaces whose applications can move while Istio's gateways apply the object.
+fn defer_for_gateways(mut finding: Finding, object: &Value, mesh: &Mesh<'_>) -> Vec<Finding> {
+    // An invalid security policy may deny more than it selects, and a ServiceEntry selects endpoints, not its callers.
+    let is_invalid_policy = finding.code == "Invalid" && security::KINDS.contains(&kind_of(object));
+    if finding.level != Level::Error || is_invalid_policy || reach::is_applied_by_callers(object) {
+        return vec![finding];
+    }
+    let mut deferred = vec![];
+    for (&name, namespace) in &mesh.namespaces {
+        if finding.namespaces.contains(name) && reach::stays_with_istio(object, namespace, mesh) {
+            finding.namespaces.remove(name);
+            deferred.push(name);
+        }
+    }
+    if deferred.is_empty() {
+        return vec![finding];
+    }
+    let remedy = "only gateways apply the object; change or remove it before you replace them";
+    let warning = Finding { level: Level::Warning, ..finding.clone() }.remedy(remedy).in_namespaces(deferred);
+    // The report leaves out an error that has no namespace left.
+    vec![finding, warning]
 }
 
 fn finding(message: &Message, level: Level, object: &Value) -> Finding {

@@ -1,14 +1,15 @@
 //! Finds the namespaces whose proxies apply an object in Istio.
 
 use isthmus_access::json::{list_at, text_at};
+use isthmus_config::resource::istio::waypoint;
 use serde_json::Value;
 
 use crate::{
     calls::{ServiceKey, destinations_of},
     finding::Finding,
     mesh::{Mesh, Namespace},
-    objects::{group_of, kind_of, label, namespace_of},
-    workload::Mode,
+    objects::{group_of, kind_of, label, name_of, namespace_of},
+    workload::{Mode, Workload},
 };
 
 /// The kinds whose selector, in the root namespace, selects workloads of all namespaces.
@@ -24,12 +25,11 @@ pub fn of_selector(finding: Finding, object: &Value, mesh: &Mesh<'_>) -> Finding
     if namespace_of(object) != mesh.istio.root_namespace() || has_targets {
         return finding;
     }
-    let paths = ["/spec/selector/matchLabels", "/spec/workloadSelector/labels"];
-    let selector = paths.into_iter().find_map(|path| object.pointer(path)?.as_object());
-    let labels: Vec<_> = selector.into_iter().flatten().collect();
-    let patches = list_at(object, "/spec/configPatches");
-    let is_for_gateways = !patches.is_empty() && patches.iter().all(|it| text_at(it, "/match/context") == "GATEWAY");
-    if labels.is_empty() && !is_for_gateways && (SELECTING_EVERYWHERE.contains(&kind) || DEFAULTS.contains(&kind)) {
+    let is_for_gateways = patches_only_gateways(object);
+    if selector(object).next().is_none()
+        && !is_for_gateways
+        && (SELECTING_EVERYWHERE.contains(&kind) || DEFAULTS.contains(&kind))
+    {
         return finding.in_all_namespaces();
     }
     if !SELECTING_EVERYWHERE.contains(&kind) {
@@ -39,10 +39,29 @@ pub fn of_selector(finding: Finding, object: &Value, mesh: &Mesh<'_>) -> Finding
         let mut workloads = namespace.workloads.iter();
         workloads.any(|workload| {
             let has_mode = if is_for_gateways { workload.mode == Some(Mode::Gateway) } else { workload.mode.is_some() };
-            has_mode && labels.iter().all(|(key, value)| label(workload.template, key) == value.as_str())
+            has_mode && selects(object, workload)
         })
     };
     finding.in_namespaces(mesh.namespaces.iter().filter(|(_, it)| is_selected(it)).map(|(name, _)| *name))
+}
+
+/// Returns the labels by which an object selects workloads.
+pub fn selector(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let paths: &[&str] = match kind_of(object) {
+        "Gateway" => &["/spec/selector"],
+        _ => &["/spec/selector/matchLabels", "/spec/workloadSelector/labels"],
+    };
+    paths.iter().find_map(|path| object.pointer(path)?.as_object()).into_iter().flatten()
+}
+
+/// Returns true if a workload has all labels of an object's selector. Namespaces are not compared.
+pub fn selects(object: &Value, workload: &Workload<'_>) -> bool {
+    selector(object).all(|(key, value)| label(workload.template, key) == value.as_str())
+}
+
+fn patches_only_gateways(object: &Value) -> bool {
+    let patches = list_at(object, "/spec/configPatches");
+    !patches.is_empty() && patches.iter().all(|patch| text_at(patch, "/match/context") == "GATEWAY")
 }
 
 /// Returns true for an object that the sidecars of callers apply, wherever these run.
@@ -59,19 +78,58 @@ pub fn is_applied_by_callers(object: &Value) -> bool {
 }
 
 /// Returns true for an object that only Istio's gateways apply. They go on doing so after its namespace has moved.
-pub fn is_applied_by_gateways(object: &Value) -> bool {
+pub fn is_applied_by_gateways(object: &Value, mesh: &Mesh<'_>) -> bool {
     match kind_of(object) {
         "VirtualService" => !is_applied_by_callers(object),
         "Gateway" => group_of(object) == "networking.istio.io",
+        "HTTPRoute" | "GRPCRoute" | "TLSRoute" | "TCPRoute" => {
+            let parents = list_at(object, "/spec/parentRefs");
+            parents.iter().all(|parent| is_gateway(parent, object, mesh))
+        }
         kind => kind == "Ingress",
     }
 }
 
-/// Moves a finding to the namespaces that have gateways. If there are none, it stays with its object.
-pub fn of_gateways(finding: Finding, mesh: &Mesh<'_>) -> Finding {
-    let with_gateways = mesh.namespaces.iter().filter(|(_, namespace)| namespace.has(Mode::Gateway));
-    let names: Vec<_> = with_gateways.map(|(name, _)| *name).collect();
+/// Returns true if the parent of a route is a Gateway. A waypoint does not count, because its work moves with the pods.
+fn is_gateway(parent: &Value, route: &Value, mesh: &Mesh<'_>) -> bool {
+    let is_its_waypoint = |gateway: &Value| {
+        text_at(gateway, "/spec/gatewayClassName") == waypoint::CLASS
+            && name_of(gateway) == text_at(parent, "/name")
+            && namespace_of(gateway) == namespace_of_parent(parent, route)
+    };
+    matches!(text_at(parent, "/kind"), "" | "Gateway") && !mesh.objects.of_kind("Gateway").iter().any(is_its_waypoint)
+}
+
+fn namespace_of_parent<'a>(parent: &'a Value, route: &'a Value) -> &'a str {
+    parent.get("namespace").and_then(Value::as_str).unwrap_or_else(|| namespace_of(route))
+}
+
+/// Moves a finding to the namespaces whose gateways may apply its object. If there are none, it stays with the object.
+pub fn of_gateways(finding: Finding, object: &Value, mesh: &Mesh<'_>) -> Finding {
+    let parents = list_at(object, "/spec/parentRefs");
+    let mut names = vec![];
+    for (&name, namespace) in &mesh.namespaces {
+        let may_have_parent =
+            parents.is_empty() || parents.iter().any(|parent| namespace_of_parent(parent, object) == name);
+        if may_have_parent && namespace.in_mode(Mode::Gateway).any(|gateway| selects(object, gateway)) {
+            names.push(name);
+        }
+    }
     if names.is_empty() { finding } else { finding.in_namespaces(names) }
+}
+
+/// Returns true if only gateways apply an object, and they stay with Istio when the namespace's applications move.
+pub fn stays_with_istio(object: &Value, namespace: &Namespace<'_>, mesh: &Mesh<'_>) -> bool {
+    let selected =
+        |mode: Mode| namespace.in_mode(mode).filter(|workload| selects(object, workload)).collect::<Vec<_>>();
+    let gateways = selected(Mode::Gateway);
+    // The labels of the namespace move an injected gateway too.
+    if namespace.has_only_gateways() || gateways.iter().any(|gateway| gateway.is_injected_gateway()) {
+        return false;
+    }
+    let selects_only_gateways =
+        !gateways.is_empty() && selected(Mode::Sidecar).is_empty() && selected(Mode::Ambient).is_empty();
+    selects_only_gateways || patches_only_gateways(object) || is_applied_by_gateways(object, mesh)
 }
 
 /// Extends a finding to the namespaces to which its object is exported.

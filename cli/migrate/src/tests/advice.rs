@@ -15,6 +15,14 @@ fn with_helm_gateway() -> Cluster {
     Cluster::with([namespace("istio-ingress", json!({})), gateway])
 }
 
+/// Returns a gateway whose manifest has Istio's proxy, so that no label moves it.
+fn fixed_gateway(name: &str) -> Value {
+    let mut gateway = workload("Deployment", name);
+    gateway["spec"]["template"]["spec"]["containers"] =
+        json!([{ "name": "istio-proxy", "image": "proxyv2", "args": ["proxy", "router"] }]);
+    gateway
+}
+
 #[test]
 fn advice_is_a_warning() {
     let route = json!([{ "destination": { "host": "web" } }]);
@@ -76,4 +84,28 @@ fn a_restriction_that_the_mesh_has_anyway_neither_blocks_nor_becomes_a_value() {
     cluster.set_mesh_config(json!({ "tlsDefaults": { "minProtocolVersion": "TLSV1_2" } }));
     assert_eq!(cluster.findings(), [""; 0]);
     assert_eq!(cluster.report()["clusters"][0]["values"]["meshConfig"], json!({ "rootNamespace": "istio-system" }));
+}
+
+#[test]
+fn a_refused_http_route_blocks_the_namespace_of_its_gateway() {
+    for (parent, blocked) in [
+        (json!({ "name": "edge", "namespace": "istio-ingress" }), "istio-ingress"),
+        (json!({ "name": "web", "kind": "Service", "group": "" }), "shop"),
+    ] {
+        let mut cluster = with_helm_gateway();
+        cluster.apply(fixed_gateway("istio-system/other"));
+        let spec = json!({ "parentRefs": [parent], "rules": [{ "timeuots": {} }] });
+        cluster.apply(object("gateway.networking.k8s.io/v1", "HTTPRoute", "shop/a", json!({ "spec": spec })));
+        assert_eq!(cluster.findings()[0], format!("error Invalid HTTPRoute shop/a: {blocked}"));
+    }
+}
+
+#[test]
+fn a_gateway_blocks_the_applications_beside_it_only_if_it_moves_with_them() {
+    let plugin = wasm_plugin("shop/a", json!({ "selector": { "matchLabels": { "app": "edge" } } }));
+    let mut cluster = Cluster::with([fixed_gateway("shop/edge"), plugin]);
+    assert_eq!(cluster.findings()[0], "warning UnsupportedKind WasmPlugin shop/a: shop");
+    cluster.get("Deployment shop/edge")["spec"]["template"]["metadata"]["annotations"] =
+        json!({ "inject.istio.io/templates": "gateway" });
+    assert_eq!(cluster.findings()[0], "error UnsupportedKind WasmPlugin shop/a: shop");
 }
