@@ -87,6 +87,8 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
         if message.reason.contains(ISTIO_NAMES_VALUE) {
             warning =
                 warning.remedy("change nothing while Istio's gateway runs; do this when you replace that gateway");
+        } else if kind == "EnvoyFilter" && !message.is_advice && message.reason.ends_with("remove it") {
+            warning = warning.remedy("Istio's proxies may need it, so remove it only after they have moved");
         }
         return reach::of_selector(warning, object, mesh);
     }

@@ -3,8 +3,9 @@
 use isthmus_access::json::text_at;
 use isthmus_config::analysis::Level;
 use isthmus_core::model::ingress::{GatewayNames, INGRESS_NAMES_VALUE, ISTIO_NAMES_VALUE, IngressNames, OWN_GATEWAYS};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::reach;
 use crate::{
     finding::Finding,
     mesh::Mesh,
@@ -13,7 +14,20 @@ use crate::{
 };
 
 pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
-    mesh.namespaces.values().flat_map(|namespace| namespace.in_mode(Mode::Gateway)).map(finding).collect()
+    let gateways: Vec<_> = mesh.namespaces.values().flat_map(|namespace| namespace.in_mode(Mode::Gateway)).collect();
+    let selectors = mesh.objects.of_kind("Gateway").iter().filter_map(|object| lost_selector(object, &gateways));
+    gateways.iter().copied().map(finding).chain(selectors).collect()
+}
+
+/// Reports a Gateway that selects its proxies by a label which is not among the names that a built-in gateway takes over.
+fn lost_selector(object: &Value, gateways: &[&Workload<'_>]) -> Option<Finding> {
+    let (key, _) = reach::selector(object).find(|(key, _)| !matches!(key.as_str(), "app" | "istio"))?;
+    // An injected gateway can keep its Deployment, with all labels.
+    let gateway = gateways.iter().find(|gateway| !gateway.is_injected_gateway() && reach::selects(object, gateway))?;
+    let reason = format!("it selects {} by the label {key}, which no built-in gateway takes over", gateway.key());
+    let remedy = "select by the label istio or app before you replace that gateway";
+    let warning = Finding::new(Level::Warning, "Gateway", object, reason).remedy(remedy);
+    Some(warning.in_namespaces([namespace_of(gateway.object)]))
 }
 
 fn finding(gateway: &Workload<'_>) -> Finding {

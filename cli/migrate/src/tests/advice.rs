@@ -109,3 +109,23 @@ fn a_gateway_blocks_the_applications_beside_it_only_if_it_moves_with_them() {
         json!({ "inject.istio.io/templates": "gateway" });
     assert_eq!(cluster.findings()[0], "error UnsupportedKind WasmPlugin shop/a: shop");
 }
+
+#[test]
+fn a_selector_that_the_built_in_gateway_would_not_match_gets_a_warning() {
+    let mut gateway = fixed_gateway("istio-system/edge");
+    gateway["spec"]["template"]["metadata"]["labels"]["tier"] = "edge".into();
+    let servers = json!([{ "hosts": ["*"], "port": { "name": "http", "number": 80, "protocol": "HTTP" } }]);
+    for (key, is_lost) in [("tier", true), ("app", false)] {
+        let selecting = networking("Gateway", "shop/a", json!({ "selector": { key: "edge" }, "servers": servers }));
+        let findings = Cluster::with([gateway.clone(), selecting]).findings();
+        assert_eq!(findings.iter().any(|one| one == "warning Gateway Gateway shop/a: istio-system"), is_lost, "{key}");
+    }
+}
+
+#[test]
+fn a_setting_without_effect_is_to_be_removed_only_after_the_move() {
+    let patch = json!({ "operation": "MERGE", "value": { "per_connection_buffer_limit_bytes": 32768 } });
+    let spec = json!({ "configPatches": [{ "applyTo": "LISTENER", "patch": patch }] });
+    let report = Cluster::with([networking("EnvoyFilter", "shop/a", spec)]).report();
+    assert!(report["clusters"][0]["findings"][0]["remedy"].as_str().unwrap().ends_with("after they have moved"));
+}
