@@ -37,7 +37,8 @@ pub fn findings<'a>(mesh: &Mesh<'a>, endpoints: &Endpoints<'a>) -> Result<Vec<Fi
     findings.extend(configuration::findings(mesh)?);
     findings.extend(security::findings(mesh));
     findings.extend(waypoints::findings(mesh));
-    findings.extend(workloads::findings(mesh));
+    let of_workloads = workloads::findings(mesh, &findings);
+    findings.extend(of_workloads);
     findings.extend(gateways::findings(mesh));
     findings.extend(environment::findings(mesh));
     findings.extend(monitoring::findings(mesh));

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use isthmus_access::json::{list_at, text_at};
-use isthmus_config::{analysis::Level, resource::istio::metadata_keys::consequence_for_pod};
+use isthmus_config::analysis::Level;
 use isthmus_inject::{
     Decision,
     annotation::Key,
@@ -27,11 +27,12 @@ use crate::{
 static ADMIN_REQUEST: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?:localhost|127\.0\.0\.1):150(?:00|20)/([a-z_]+)").expect("it is valid"));
 
-pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
+/// Returns the findings of all workloads, without repeating the `earlier` findings of the configuration.
+pub fn findings(mesh: &Mesh<'_>, earlier: &[Finding]) -> Vec<Finding> {
     let mut findings = vec![];
     for namespace in mesh.namespaces.values() {
         for workload in namespace.in_mode(Mode::Sidecar) {
-            findings.extend(injection(workload, mesh));
+            findings.extend(injection(workload, mesh).into_iter().filter(|finding| !is_repeated(finding, earlier)));
             findings.extend(admin_requests(workload));
             findings.extend(excluded_ports(workload, mesh));
         }
@@ -62,8 +63,7 @@ fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Vec<Finding> {
         Decision::Skip(skip) => skip.to_string(),
         Decision::Inject => match inject(workload.template, &mesh.injection) {
             Ok(injected) => {
-                let warnings = injected.warnings.into_iter().filter(|warning| !is_explained_elsewhere(warning));
-                return warnings.map(|warning| finding(Level::Warning, warning)).collect();
+                return injected.warnings.into_iter().map(|warning| finding(Level::Warning, warning)).collect();
             }
             Err(error) => error.to_string(),
         },
@@ -72,9 +72,10 @@ fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Vec<Finding> {
     vec![finding(Level::Error, format!("its pods would get no sidecar: {refusal}")).remedy(remedy)]
 }
 
-/// Returns true if a warning of the injector is about a key for which the check of the configuration names the consequence.
-fn is_explained_elsewhere(warning: &str) -> bool {
-    warning.split(' ').any(|word| consequence_for_pod(word, "").is_some())
+/// Returns true if a warning of the injector is about a key that an earlier finding of the same workload explains.
+fn is_repeated(finding: &Finding, earlier: &[Finding]) -> bool {
+    let explains = |other: &Finding| finding.reason.split(' ').any(|word| other.reason.contains(&format!("[{word}]")));
+    finding.level == Level::Warning && earlier.iter().any(|other| other.object == finding.object && explains(other))
 }
 
 fn admin_requests(workload: &Workload<'_>) -> Vec<Finding> {

@@ -27,8 +27,10 @@ fn a_selector_that_moved_pods_would_not_match_blocks() {
 
 #[test]
 fn an_annotation_without_effect_gets_one_warning() {
-    let findings = with_annotations(json!({ "sidecar.istio.io/bootstrapOverride": "custom" })).findings();
-    assert!(matches!(&findings[..], [only] if only.starts_with("warning ")), "{findings:?}");
+    for key in ["sidecar.istio.io/bootstrapOverride", "isthmus.dev/injet"] {
+        let findings = with_annotations(json!({ key: "custom" })).findings();
+        assert!(matches!(&findings[..], [only] if only.starts_with("warning ")), "{findings:?}");
+    }
 }
 
 #[test]
