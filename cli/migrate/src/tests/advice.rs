@@ -129,3 +129,21 @@ fn a_setting_without_effect_is_to_be_removed_only_after_the_move() {
     let report = Cluster::with([networking("EnvoyFilter", "shop/a", spec)]).report();
     assert!(report["clusters"][0]["findings"][0]["remedy"].as_str().unwrap().ends_with("after they have moved"));
 }
+
+#[test]
+fn a_script_may_select_the_deployment_of_a_gateway() {
+    let mut cluster = with_helm_gateway();
+    let labels = json!({ "istio": "public" });
+    let servers = json!([{ "hosts": ["*"], "port": { "name": "http", "number": 80, "protocol": "HTTP" } }]);
+    cluster.apply(networking("Gateway", "istio-ingress/a", json!({ "selector": labels, "servers": servers })));
+    let config = json!({
+        "@type": "type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua",
+        "inlineCode": "function envoy_on_request(handle) handle:logInfo('a') end",
+    });
+    let patch = json!({ "operation": "INSERT_BEFORE", "value": { "name": "a", "typed_config": config } });
+    let patches = json!([{ "applyTo": "HTTP_FILTER", "match": { "context": "GATEWAY" }, "patch": patch }]);
+    let spec = json!({ "workloadSelector": { "labels": labels }, "configPatches": patches });
+    cluster.apply(networking("EnvoyFilter", "istio-ingress/a", spec));
+    let findings = cluster.findings();
+    assert!(!findings.iter().any(|one| one.contains("NoEndpoints EnvoyFilter")), "{findings:?}");
+}

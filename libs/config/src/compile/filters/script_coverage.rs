@@ -49,7 +49,10 @@ pub(super) fn report_selector(
         let is_only_for_gateways = directions.iter().all(|direction| **direction == Direction::Ingress);
         let may_select_gateway = is_for_gateways && has_gateway(namespace, sources);
         match (selects_pods(namespace), is_only_for_gateways) {
-            (true, true) => "it selects sidecars, and its script is only for gateways; correct the context".into(),
+            // In files that are analysed, the Deployment of a gateway counts as a workload.
+            (true, true) if !may_select_gateway => {
+                "it selects sidecars, and its script is only for gateways; correct the context".into()
+            }
             // Without any workload, the files that are analysed may only lack them.
             (false, false) if !may_select_gateway && has_pods(namespace, sources) => {
                 "no workload has these labels; correct them, or the namespace of the object".into()
