@@ -6,7 +6,7 @@ use std::fmt;
 
 use mlua::{Lua, LuaOptions, StdLib};
 
-pub use self::uses::{VARIABLES, called_clusters, may_respond, strings, unavailable, warnings};
+pub use self::uses::{VARIABLES, called_clusters, may_guard, strings, unavailable, warnings};
 use crate::{
     failure::{self, CHUNK_NAME},
     instance::compile,

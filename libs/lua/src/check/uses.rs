@@ -28,6 +28,9 @@ pub const VARIABLES: [&str; 8] = [
 const LIBRARIES: [&str; 6] = ["bit", "coroutine", "math", "os", "string", "table"];
 const MISSING_LIBRARIES: [&str; 4] = ["ffi", "io", "jit", "package"];
 const MISSING_FUNCTIONS: [&str; 3] = ["dofile", "loadfile", "newproxy"];
+const LOADERS: [&str; 3] = ["dofile", "loadfile", "require"];
+/// The methods that answer or change a message.
+const GUARDING_METHODS: [&str; 5] = ["add", "remove", "replace", "respond", "setBytes"];
 const OS_FUNCTIONS: [&str; 5] = ["clock", "date", "difftime", "getenv", "time"];
 /// The methods of Envoy's objects that are not offered, each with what to use in its place.
 const MISSING_METHODS: [(&[&str], &str); 5] = [
@@ -117,14 +120,21 @@ pub fn warnings(source: &str) -> Vec<Fault> {
     faults
 }
 
-/// Returns true if a script may answer requests itself, as one that guards a service does. It need not be valid.
+/// Returns true if a text is a script that may protect a service: it may answer requests, change what the service trusts,
+/// or load code that does. The script need not be valid.
 #[must_use]
-pub fn may_respond(source: &str) -> bool {
+pub fn may_guard(source: &str) -> bool {
+    let has_callback = source.contains(Callback::Request.name());
     // Tokens would not do, because a stray quote hides the rest of a script from them.
-    let mut code = source.lines().filter(|line| !line.trim_start().starts_with("--"));
-    code.any(|line| {
-        let mut before_each = line.match_indices("respond").filter_map(|(start, _)| line.get(..start));
-        before_each.any(|before| before.trim_end().ends_with([':', '.']))
+    source.lines().any(|line| {
+        if has_callback {
+            let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+            return !line.trim_start().starts_with("--")
+                && words.any(|word| GUARDING_METHODS.contains(&word) || LOADERS.contains(&word));
+        }
+        // The loaded code may define the callback.
+        let argument = LOADERS.into_iter().find_map(|name| line.trim_start().strip_prefix(name));
+        argument.is_some_and(|argument| argument.trim_start().starts_with(['(', '"', '\'']))
     })
 }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 /// The fields with code in Envoy's Lua filter and in its settings for routes.
 const SOURCE_FIELDS: [&str; 4] = ["inlineCode", "inline_code", "inlineString", "inline_string"];
 
-/// The end of the fault of a script that may answer requests.
+/// The end of the fault of a script that may answer or change requests.
 pub(crate) const GUARD_CONSEQUENCE: &str =
     ". Unless an earlier version is in force, the requests that it guards get 403";
 
@@ -16,17 +16,33 @@ pub(super) fn fault(source: &str) -> Option<String> {
     Some(format!("{fault}{}", if is_guard(source) { GUARD_CONSEQUENCE } else { "" }))
 }
 
-/// Returns true if a text is a script that may answer requests. The field may be misspelt, so its name does not count.
+/// Returns true if a text is a script that may answer or change requests. The field may be misspelt, so its name does not count.
 pub(crate) fn is_guard(text: &str) -> bool {
-    text.contains("envoy_on_request") && check::may_respond(text)
+    check::may_guard(text)
 }
 
-/// Returns true if a patch has such a script.
+/// Returns true for a field whose script the control plane does not read, and which may therefore be a guard.
+pub(crate) fn is_unread_source(field: &str) -> bool {
+    matches!(field, "filename" | "inlineBytes" | "inline_bytes" | "environmentVariable" | "environment_variable")
+}
+
+/// Returns true for a field of the Lua filter that holds `DataSource`s.
+pub(crate) fn holds_sources(field: &str) -> bool {
+    matches!(field.replace('_', "").to_ascii_lowercase().as_str(), "defaultsourcecode" | "sourcecode" | "sourcecodes")
+}
+
+fn has_unread_source(value: &Value) -> bool {
+    value.as_object().into_iter().flatten().any(|(name, field)| is_unread_source(name) || has_unread_source(field))
+}
+
+/// Returns true if a patch has a script that may be a guard.
 pub(crate) fn has_guard(value: &Value) -> bool {
     match value {
         Value::String(text) => is_guard(text),
         Value::Array(items) => items.iter().any(has_guard),
-        Value::Object(fields) => fields.values().any(has_guard),
+        Value::Object(fields) => {
+            fields.iter().any(|(name, field)| has_guard(field) || (holds_sources(name) && has_unread_source(field)))
+        }
         _ => false,
     }
 }

@@ -25,7 +25,7 @@ const MAX_KEPT_BYTES: usize = 512;
 /// Returns the security policies of a file that is refused: the valid ones as they are written, and each other one as
 /// [`SecuritySpec::Invalid`]. Policies beyond the limit of a file count as invalid. `text` may be that of an
 /// [`Undecodable`](super::Undecodable) file. FailoverPolicies with constraints are returned too, the invalid ones with
-/// nothing but these. So are the objects whose scripts may answer requests, of which the invalid ones are marked as partial.
+/// nothing but these. So are the objects whose scripts may be guards, of which the invalid ones are marked as partial.
 #[must_use]
 pub fn recover_policies(text: &str) -> Vec<Object> {
     // A file that is too large gets no more than the largest valid one.
@@ -53,7 +53,7 @@ pub fn policy_documents(text: &str) -> String {
     let mut kept = String::new();
     let mut lines = 0;
     for document in text::split(text) {
-        if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy", "envoy_on_request"]
+        if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy", "envoy_on_request", ".Lua", "inlineCode"]
             .iter()
             .any(|word| document.text.contains(word))
         {
@@ -130,5 +130,11 @@ impl Recovery {
 }
 
 fn has_guard(node: &Node<'_>) -> bool {
-    node.text().is_some_and(script::is_guard) || node.children().iter().any(has_guard)
+    node.text().is_some_and(script::is_guard)
+        || (script::holds_sources(&node.key) && has_unread_source(node))
+        || node.children().iter().any(has_guard)
+}
+
+fn has_unread_source(node: &Node<'_>) -> bool {
+    script::is_unread_source(&node.key) || node.children().iter().any(has_unread_source)
 }

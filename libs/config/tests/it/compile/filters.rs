@@ -39,7 +39,6 @@ fn one_field_that_cannot_be_translated_refuses_the_whole_object() {
         (filter("v3.Wasm"), "value.name", "the filter f needs Envoy"),
         (filter("v3.LocalRateLimit, token_buckets: {}"), "token_buckets", "misspelt"),
         (filter("v3.LocalRateLimit, token_bucket: {max_tokens: -1}"), "max_tokens", "whole number"),
-        (filter("v3.Lua, default_source_code: {filename: a.lua}"), "filename", "inline_string"),
         (HEADER.replace("server", "Content-Length"), "responseHeadersToRemove[0]", "cannot be changed"),
         (HEADER.replace("patch:", "match: {proxy: {metadata: {A: b}}}, patch:"), "metadata", "workloadSelector"),
     ] {

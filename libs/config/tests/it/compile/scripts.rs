@@ -241,7 +241,7 @@ fn a_port_route_or_host_that_does_not_exist_is_reported_until_it_is_created() {
 }
 
 #[test]
-fn a_refused_script_denies_its_requests_only_if_it_may_answer_them() {
+fn a_refused_script_denies_its_requests_only_if_it_may_answer_or_change_them() {
     let guard = "function envoy_on_request(r) r:respond({}) end";
     let broken = format!("{guard} end");
     let actions = |text: &str| {
@@ -253,6 +253,12 @@ fn a_refused_script_denies_its_requests_only_if_it_may_answer_them() {
     for text in [
         extension("bookinfo/a", "", &broken),
         extension("bookinfo/a", "phase: NEVER", guard),
+        extension("bookinfo/a", "", &format!("{SIMPLE} end")),
+        extension("bookinfo/a", "", "function envoy_on_request(r) r:headers():\u{b7}remove('x-user') end"),
+        extension("bookinfo/a", "", "function envoy_on_request(r) require('login').check(r) end"),
+        extension("bookinfo/a", "", "dofile 'login.lua'"),
+        envoy_filter("bookinfo/a", &lua("default_source_code: {filename: a.lua}")),
+        envoy_filter("bookinfo/a", &lua("sourceCodes: {a: {inlineBytes: YQ==}}")),
         envoy_filter("bookinfo/a", &lua(&format!("inlineCode: {broken:?}"))),
         envoy_filter("bookinfo/a", &lua(&format!("inlineCod: {guard:?}"))),
     ] {

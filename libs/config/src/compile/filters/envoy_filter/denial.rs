@@ -1,5 +1,5 @@
 //! Denies the requests that a refused object would have shown to an authorizer, a check of tokens, a login, or a script
-//! that may answer them. Otherwise one wrong field would open the service to everyone.
+//! that may answer or change them. Otherwise one wrong field would open the service to everyone.
 //!
 //! What cannot be read of a `match` is left out. That denies more requests, never fewer.
 

@@ -61,6 +61,10 @@ fn data_source(written: &Node<'_>) -> Translated<Arc<str>> {
     if !file.is_absent() {
         return file.refuse("the proxy reads no script from a file; write it into inline_string");
     }
+    let other = written.get("inline_bytes").or(written.get("environment_variable"));
+    if !other.is_absent() {
+        return other.refuse("the proxy reads no script from this field; write its text into inline_string");
+    }
     source(&written.get("inline_string"))
 }
 
