@@ -42,6 +42,10 @@ pub(super) struct ScriptBody {
     length: Length,
     /// The whole body, or the current chunk.
     buffer: RefCell<Bytes>,
+    /// The last chunk of a body with a length, while the script has the empty chunk that follows it.
+    held: RefCell<Bytes>,
+    /// The bytes that `content-length` has promised and that have not been streamed yet.
+    remaining: Cell<Option<u64>>,
     is_replaced: Cell<bool>,
     /// True once the end has been read.
     is_complete: Cell<bool>,
@@ -63,6 +67,8 @@ impl ScriptBody {
             is_complete: Cell::new(switches || body.is_ended()),
             rest: RefCell::new(body),
             buffer: RefCell::default(),
+            held: RefCell::default(),
+            remaining: Cell::new(None),
             is_replaced: Cell::new(false),
             trailers: RefCell::default(),
             output: RefCell::default(),
@@ -124,16 +130,21 @@ impl ScriptBody {
     }
 
     /// Passes the current chunk on, and reads the next one. Returns false at the end, and `None` if the source has failed.
-    pub(super) async fn next_chunk(&self, is_grpc: bool) -> Option<bool> {
-        // Envoy ends a chunked body with an empty chunk, into which scripts write what they have held back. The protocol
-        // between proxies does not tell how the application has framed a body, so all bodies without a length get that chunk.
-        let ends_with_empty_chunk = self.length == Length::Unknown && !is_grpc;
+    pub(super) async fn next_chunk(&self, may_end_with_empty_chunk: bool) -> Option<bool> {
+        // A script that has written all that `content-length` promises could only break the message with a further chunk.
+        let is_full = self.is_replaced.get() && self.remaining.get() == Some(self.buffer.borrow().len() as u64);
+        let ends_with_empty_chunk = may_end_with_empty_chunk && !is_full;
         // The last chunk stays in the buffer, because scripts replace it after their loop.
         if self.is_complete.get() || !ends_with_empty_chunk && self.rest.borrow().is_ended() {
             self.is_complete.set(true);
             return Some(false);
         }
-        self.pass_chunk_on().await;
+        if self.length != Length::Unknown && self.rest.borrow().is_ended() {
+            // With this chunk the peer would have the whole message, although the script may still fail.
+            self.held.replace(self.buffer.take());
+        } else {
+            self.pass_chunk_on().await;
+        }
         while !self.rest.borrow().is_ended() {
             match poll_fn(|context| self.rest.borrow_mut().poll_frame(context)).await {
                 // A script would take it for the end.
@@ -181,7 +192,13 @@ impl ScriptBody {
         if self.mode.get() == Mode::Untouched && !self.is_replaced.get() {
             return rest;
         }
-        let start = Start { bytes: self.buffer.take(), trailers: self.trailers.take() };
+        let held = self.held.take();
+        let bytes = match self.buffer.take() {
+            last if last.is_empty() => held,
+            last if held.is_empty() => last,
+            last => memory::charged(Bytes::from([held, last].concat())),
+        };
+        let start = Start { bytes, trailers: self.trailers.take() };
         if self.is_streaming() || start.trailers.is_some() {
             return rewound(Length::Unknown, start, rest);
         }
@@ -190,19 +207,14 @@ impl ScriptBody {
 
     /// Returns a body that passes through the rest of the script, which tells whether the message may end well.
     pub(super) fn through(self: &Rc<Self>, length: Length, script: Wait<'static, bool>, log: Log) -> Body {
-        let remaining = if let Length::Exact(bytes) = length { Some(bytes) } else { None };
-        Body::from_stream(
-            length,
-            Box::new(Streamed { body: Rc::clone(self), state: State::Running(script), remaining, log }),
-        )
+        self.remaining.set(if let Length::Exact(bytes) = length { Some(bytes) } else { None });
+        Body::from_stream(length, Box::new(Streamed { body: Rc::clone(self), state: State::Running(script), log }))
     }
 }
 
 struct Streamed {
     body: Rc<ScriptBody>,
     state: State,
-    /// The bytes that `content-length` has promised and that have not passed yet.
-    remaining: Option<u64>,
     log: Log,
 }
 
@@ -236,7 +248,7 @@ impl Stream for Streamed {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
         let frame = ready!(self.poll_script(context));
         // The peer would take surplus bytes for the next message, and would wait for missing ones.
-        let remaining = match (&frame, self.remaining) {
+        let remaining = match (&frame, self.body.remaining.get()) {
             (Some(Err(_)), _) | (_, None) => return Poll::Ready(frame),
             (Some(Ok(Frame::Data(chunk))), Some(remaining)) => remaining.checked_sub(chunk.len() as u64),
             (_, Some(remaining)) => (remaining == 0).then_some(0),
@@ -247,11 +259,11 @@ impl Stream for Streamed {
             self.log.failure("invalid", &reason, false);
             return Poll::Ready(Some(Err(BodyError::new("a Lua script has changed the length of the body"))));
         }
-        self.remaining = remaining;
+        self.body.remaining.set(remaining);
         Poll::Ready(frame)
     }
 
     fn is_ended(&self) -> bool {
-        matches!(&self.state, State::Passing(rest) if rest.is_ended()) && self.remaining.unwrap_or(0) == 0
+        matches!(&self.state, State::Passing(rest) if rest.is_ended()) && self.body.remaining.get().unwrap_or(0) == 0
     }
 }

@@ -171,6 +171,16 @@ impl ScriptHost {
         Changes { has_other_target, decided_headers: self.decided_headers.take() }
     }
 
+    /// Envoy ends every body of HTTP/1 with an empty chunk, into which scripts write what they have held back. The protocol
+    /// between proxies does not tell how an application has framed its response, so all responses but gRPC get that chunk.
+    fn ends_with_empty_chunk(&self) -> bool {
+        let head = self.head.borrow();
+        let is_sized_http2_request = matches!(*head, Head::Request { .. })
+            && self.body.length() != Length::Unknown
+            && self.context.property(Property::Protocol).is_some_and(|protocol| protocol == "HTTP/2");
+        !is_sized_http2_request && !is_grpc(head.headers())
+    }
+
     fn end(&self, ending: Ending) -> Ended {
         self.ending.borrow_mut().get_or_insert(ending);
         Ended
@@ -310,8 +320,7 @@ impl Host for ScriptHost {
     fn next_chunk(&self) -> Wait<'_, Result<bool, Ended>> {
         Box::pin(async {
             self.refuse_hidden_body().map_err(|ending| self.end(ending))?;
-            let is_grpc = is_grpc(self.head.borrow().headers());
-            self.body.next_chunk(is_grpc).await.ok_or_else(|| self.end(Ending::FAILED))
+            self.body.next_chunk(self.ends_with_empty_chunk()).await.ok_or_else(|| self.end(Ending::FAILED))
         })
     }
 

@@ -258,6 +258,7 @@ envoy_on_response = shout
 
 --- bytes that are held back for the empty last chunk
 --> GET /chunks?http1
+--> GET /page?http1
 function envoy_on_response(handle)
   local held = ""
   for chunk in handle:bodyChunks() do
