@@ -164,7 +164,7 @@ async fn serve_routed(
     if route.guarded_host().is_some() {
         record.details.decisions.get_or_insert_default();
     }
-    let mut pending = Pending::new(worker, &record, measurement.began);
+    let mut pending = Pending::new(worker, &record, measurement.began).with_timeouts_of(&measurement.exchange);
     // A request that a policy has denied skips the other filters, so it takes no token of a rate limit.
     let outcome = if let Some(denial) = denial {
         *denial

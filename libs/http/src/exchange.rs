@@ -45,6 +45,7 @@ struct State {
     waiting_since: Cell<Option<Instant>>,
     has_given_up: Cell<bool>,
     has_receipt: Cell<bool>,
+    timeout_status: Cell<Option<u16>>,
     request_id: Cell<Option<Box<[u8]>>>,
     /// The task that serves the client.
     server: Cell<Option<Waker>>,
@@ -77,6 +78,17 @@ impl Exchange {
     #[must_use]
     pub fn take_request_id(&self) -> Option<Box<[u8]>> {
         self.0.request_id.take()
+    }
+
+    /// Notes the status that the client gets because a timeout of its connection cancels the request.
+    pub fn set_timeout_status(&self, status: u16) {
+        self.0.timeout_status.set(Some(status));
+    }
+
+    /// Returns what [`Self::set_timeout_status`] has noted.
+    #[must_use]
+    pub fn timeout_status(&self) -> Option<u16> {
+        self.0.timeout_status.get()
     }
 
     /// Sends a receipt to a client that is a proxy of this mesh.

@@ -253,7 +253,7 @@ async fn send(
     // If the caller leaves, `admitted` has to be dropped before `request`, so that it sees where the upload stood.
     let Delivery { caller, application, version, mut admitted } = delivery;
     admitted.follow(upload);
-    let mut pending = Pending::new(worker, record, began);
+    let mut pending = Pending::new(worker, record, began).with_timeouts_of(&request.exchange);
     let mut sending = pin!(forward::send_plain(worker, application.dial, &request, version));
     let sent = poll_fn(|context| {
         if request.exchange.has_given_up() {

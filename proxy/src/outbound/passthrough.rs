@@ -128,7 +128,7 @@ pub(super) async fn to_address(
     let dial = Dial::external(upstream.address);
     // Servers outside the mesh are asked over HTTP/2 only if the client does.
     let version = request.head.version;
-    let mut pending = Pending::new(worker, &record, measurement.began);
+    let mut pending = Pending::new(worker, &record, measurement.began).with_timeouts_of(&measurement.exchange);
     let request = forward::OutgoingRequest::from(request);
     let sending = std::pin::pin!(forward::send_plain(worker, dial, &request, version));
     let sent = request.exchange.watch(sending, || pending.cancel()).await;

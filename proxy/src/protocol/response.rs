@@ -82,11 +82,18 @@ pub(crate) struct Pending<'a> {
     worker: &'a Worker,
     record: Option<&'a Record>,
     began: Instant,
+    exchange: Option<&'a Exchange>,
 }
 
 impl<'a> Pending<'a> {
     pub(crate) fn new(worker: &'a Worker, record: &'a Record, began: Instant) -> Self {
-        Self { worker, record: Some(record), began }
+        Self { worker, record: Some(record), began, exchange: None }
+    }
+
+    /// Makes it record the status that the client gets if a timeout of the connection cancels the request.
+    pub(crate) fn with_timeouts_of(mut self, exchange: &'a Exchange) -> Self {
+        self.exchange = Some(exchange);
+        self
     }
 
     pub(crate) fn answered(mut self) {
@@ -98,7 +105,11 @@ impl<'a> Pending<'a> {
         let Some(record) = self.record.take() else { return };
         let destination = record.details.attempted_peer.take().unwrap_or_else(|| Arc::clone(&record.destination));
         let mut cancelled = Record { duration: self.began.elapsed(), destination, ..record.clone() };
-        record_cancellation(&mut cancelled);
+        match self.exchange.and_then(Exchange::timeout_status) {
+            // A gRPC client gets no such status, and its call counts as cancelled.
+            Some(status) if record.protocol != "grpc" => cancelled.code = status,
+            _ => record_cancellation(&mut cancelled),
+        }
         self.worker.telemetry.borrow_mut().record_request(&cancelled);
         record.details.is_recorded.set(true);
     }

@@ -210,6 +210,7 @@ async fn respond(open: Rc<OpenRequest>, mut request: Request) -> Response {
         Err(text) => {
             // As in Envoy, the status says who was silent.
             let status = if open.is_received.get() { 504 } else { 408 };
+            exchange.set_timeout_status(status);
             let mut response = local_reply(&head, status, None, text.as_bytes());
             if let Some(id) = exchange.take_request_id() {
                 response.headers.append(REQUEST_ID, &id);

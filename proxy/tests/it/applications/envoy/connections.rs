@@ -279,3 +279,21 @@ async fn an_access_log_has_the_lines_that_it_has_in_envoy() {
         assert_logs(ingress.port(8080), &file).await;
     }
 }
+
+#[tokio::test]
+async fn a_request_that_times_out_is_logged_with_its_status_as_in_envoy() {
+    let directory = tempfile::tempdir().unwrap();
+    let fields = |name: &str| merge(access_log(&directory.path().join(name)), yaml("request_timeout: 0.3s"));
+    let mut mesh = YamlMesh::start(OBJECTS).await;
+    let ingress = mesh.start_ingress(Way::SameCluster, 8080).await;
+    let envoy = start_envoy(&mesh, [fields("envoy")]).await;
+    patch(&mut mesh, "context: GATEWAY", extension(MANAGER, fields("ingress"))).await;
+    for (name, to) in [("envoy", envoy.listener(0)), ("ingress", ingress.port(8080))] {
+        observe(to, &get("content-length: 5\r\n")).await;
+        eventually("the log has the request", || async {
+            let text = std::fs::read_to_string(directory.path().join(name)).unwrap_or_default();
+            if text == "/ 408\n" { Ok(()) } else { Err(format!("{name}: {text}")) }
+        })
+        .await;
+    }
+}
