@@ -151,7 +151,8 @@ fn translate(patch: &Node<'_>, clusters: &Clusters<'_>) -> Translated<(Level, Ve
         ("CLUSTER", "ADD") => {
             Ok((Level::Listener, vec![], Vec::from_iter(clusters::for_scripts(patch)?.map(Action::Cluster))))
         }
-        ("CLUSTER", "MERGE") if patch.peek(http_options::is_default_of_cluster) => {
+        ("CLUSTER", "MERGE") if patch.peek(http_options::accept_for_cluster).is_ok() => {
+            http_options::accept_for_cluster(patch)?;
             patch.ignore(&["match", "patch"]);
             Ok((Level::Listener, vec![], vec![]))
         }

@@ -19,6 +19,9 @@ const MAX_STREAMS: u32 = 65_536;
 const MAX_STREAM_WINDOW: u32 = 16 << 20;
 const MAX_CONNECTION_WINDOW: u32 = 1 << 30;
 const MAX_HEADER_TABLE: u32 = 65_536;
+// The limits of a response's head, which are those of `isthmus_http::limits`.
+const RESPONSE_HEAD_KIB: u32 = 96;
+const RESPONSE_FIELDS: u32 = 400;
 /// The window of a new connection (RFC 9113, 6.9.2).
 const MIN_WINDOW: u32 = 65_535;
 /// Envoy's lowest interval and timeout of pings.
@@ -88,23 +91,31 @@ fn accept_defaults(config: &Node<'_>) -> Translated<()> {
     upgrades.map(drop)
 }
 
-/// Returns true if a patch asks of clusters only that they keep the client's version, letter case and trailers. The proxy
-/// does that anyway, and Envoy needs such a patch beside the one for the listener.
-pub(super) fn is_default_of_cluster(patch: &Node<'_>) -> bool {
+/// Accepts a patch that asks of clusters only that they keep the client's version, letter case and trailers, or that they read
+/// larger heads. The proxy does that anyway, and Envoy needs such a patch beside the one for the listener.
+pub(super) fn accept_for_cluster(patch: &Node<'_>) -> Translated<()> {
     let cluster = patch.at("patch.value");
-    let keeps_messages = |(_, options): &(String, Node<'_>)| {
+    let all = cluster.get("typed_extension_protocol_options").entries()?;
+    if all.is_empty() && cluster.get("common_http_protocol_options").is_absent() {
+        return cluster.untranslatable("MERGE on CLUSTER");
+    }
+    accept_response_limits(&cluster)?;
+    for (_, options) in &all {
         let http1 = options.at("use_downstream_protocol_config.http_protocol_options");
-        options.typed().is_ok_and(|(kind, _)| kind == "HttpProtocolOptions")
-            && !http1.is_absent()
-            && http1.get("enable_trailers").flag_or(true) == Ok(true)
-            && capitalizes_names(&http1.get("header_key_format")) == Ok(false)
-            && options.at("use_downstream_protocol_config.http2_protocol_options").refuse_unread().is_ok()
-    };
-    cluster
-        .get("typed_extension_protocol_options")
-        .entries()
-        .is_ok_and(|all| !all.is_empty() && all.iter().all(keeps_messages))
-        && cluster.refuse_unread().is_ok()
+        if options.typed()?.0 != "HttpProtocolOptions" || capitalizes_names(&http1.get("header_key_format"))? {
+            return options.untranslatable("MERGE on CLUSTER");
+        }
+        http1.get("enable_trailers").choice(&[("true", ())])?;
+        options.at("use_downstream_protocol_config.http2_protocol_options").refuse_unread()?;
+        accept_response_limits(options)?;
+    }
+    cluster.refuse_unread()
+}
+
+fn accept_response_limits(options: &Node<'_>) -> Translated<()> {
+    let common = options.get("common_http_protocol_options");
+    limit(&common.get("max_response_headers_kb"), 1, RESPONSE_HEAD_KIB)?;
+    limit(&common.get("max_headers_count"), 1, RESPONSE_FIELDS).map(drop)
 }
 
 /// Reads a number. One above `highest` is lowered with a note, because patches often write Envoy's maximum for "no limit".

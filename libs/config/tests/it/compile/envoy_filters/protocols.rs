@@ -55,6 +55,18 @@ fn both_halves_of_preserved_letter_case_are_accepted() {
 }
 
 #[test]
+fn a_cluster_may_ask_for_the_heads_that_the_proxy_reads_anyway() {
+    for (count, expected) in [(200, vec![]), (500, vec![Kind::Unsupported])] {
+        let common = format!("common_http_protocol_options: {{max_headers_count: {count}}}");
+        let typed = format!("typed_extension_protocol_options: {{a: {{'@type': v3.HttpProtocolOptions, {common}}}}}");
+        for value in [&common, &typed] {
+            let compiled = compile(&[&manager("", &common), &patch("CLUSTER", "", "MERGE", value)]);
+            assert_eq!(compiled.findings.iter().map(|finding| finding.kind).collect::<Vec<_>>(), expected, "{value}");
+        }
+    }
+}
+
+#[test]
 fn a_tcp_proxy_has_a_log_of_its_own() {
     let matching = "listener: {filterChain: {filter: {name: envoy.filters.network.tcp_proxy}}}";
     let all = filters(&[&manager(matching, LOG).replace("HttpConnectionManager", "TcpProxy")]);
