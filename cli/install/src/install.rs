@@ -112,12 +112,12 @@ async fn print_root_changes(cluster: &KubernetesCluster, release: &Release, roll
     }
 }
 
-/// Names the EnvoyFilters in whose place this release denies requests.
+/// Names the EnvoyFilters and TrafficExtensions in whose place this release denies requests.
 async fn print_refused_authorizers(cluster: &KubernetesCluster, rollout: &RolloutArgs) {
     let progress = Progress::new(rollout.output, rollout.dry_run);
     match istio_objects::refused_authorizers(&cluster.objects).await {
         Ok(filters) => filters.iter().for_each(|filter| progress.step("note", format_args!("{filter}"))),
-        Err(error) => progress.step("note", format_args!("the EnvoyFilters are not checked: {error}")),
+        Err(error) => progress.step("note", format_args!("the filters and scripts are not checked: {error}")),
     }
 }
 

@@ -20,6 +20,7 @@ type VersionedKind = (&'static str, &'static str, &'static [&'static str]);
 const NETWORKING: &str = "networking.istio.io";
 const GATEWAY_API: &str = "gateway.networking.k8s.io";
 const ENVOY_FILTER: VersionedKind = (NETWORKING, "EnvoyFilter", &["v1alpha3"]);
+const TRAFFIC_EXTENSION: VersionedKind = ("extensions.istio.io", "TrafficExtension", &["v1alpha1"]);
 const SERVICE_ENTRY: VersionedKind = (NETWORKING, "ServiceEntry", &["v1", "v1alpha3"]);
 /// The kinds that have a mesh-wide form. Security policies are missing, because their root namespaces have not changed.
 const MESH_WIDE_KINDS: [VersionedKind; 9] = [
@@ -69,13 +70,15 @@ pub async fn root_changes(client: &DynamicClient, root_namespace: Option<String>
     Ok(root_changes::find(&objects.collect::<Vec<_>>(), &config))
 }
 
-/// Describes the EnvoyFilters of all namespaces that have an authorizer and are refused. Their requests get 403, whereas
-/// the releases up to 0.2.0 let them pass.
+/// Describes the refused EnvoyFilters and TrafficExtensions of all namespaces that have an authorizer or a guarding script.
+/// Their requests get 403, whereas earlier releases let them pass.
 ///
 /// # Errors
-/// If the EnvoyFilters cannot be listed.
+/// If a kind cannot be listed.
 pub async fn refused_authorizers(client: &DynamicClient) -> Result<Vec<String>> {
-    denials(list(client, ENVOY_FILTER, None).await?)
+    let mut described = denials(list(client, ENVOY_FILTER, None).await?)?;
+    described.extend(denials(list(client, TRAFFIC_EXTENSION, None).await?)?);
+    Ok(described)
 }
 
 fn denials(filters: Vec<Value>) -> Result<Vec<String>> {
@@ -139,6 +142,16 @@ mod tests {
         let control = "mesh: \"${ISTHMUS_MESH}\"\nmesh_config: {\"rootNamespace\":\"top\"}\n";
         assert_eq!(root_namespace_of_config_map(&json!({"data": {"control.yaml": control}})).as_deref(), Some("top"));
         assert_eq!(root_namespace_of_config_map(&json!({"data": {"control.yaml": "mesh: a"}})), None);
+    }
+
+    #[test]
+    fn a_refused_script_that_strips_a_header_is_listed() {
+        let extension = json!({
+            "apiVersion": "extensions.istio.io/v1alpha1", "kind": "TrafficExtension",
+            "metadata": { "name": "strip", "namespace": "shop" },
+            "spec": { "lua": { "inlineCode": "function envoy_on_request(r) r:headers():remove('x-user')" } },
+        });
+        assert_eq!(denials(vec![extension]).unwrap().len(), 1);
     }
 
     #[test]
