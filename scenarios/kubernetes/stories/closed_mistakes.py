@@ -6,18 +6,20 @@ from mesh import Mesh
 
 from stories import node_setup
 from stories.ambient_faults import expect_protected, plaintext_attempts
-from stories.ambient_setup import ISTIO_LABEL, AmbientNamespace, ambient_namespace, outside, with_sidecar
+from stories.ambient_setup import ISTIO_LABEL, AmbientNamespace, ambient_namespace, outside, with_container, with_sidecar
 from stories.node_setup import SERVER
 
 ANNOTATION = "traffic.sidecar.istio.io/excludeOutboundPorts"
 
 
 def closed_mistakes(mesh: Mesh) -> None:
-    """a mistyped annotation or label opens no pod; an ambient pod keeps its class; a debug copy starts"""
+    """a mistyped annotation or label, or a taken port 15006, opens no pod; an ambient pod keeps its class; a debug copy starts"""
     mesh.need_ambient()
     with ambient_namespace(mesh, "mistakes", mesh.first, {}) as own:
         node = own.server_node
-        own.start(*node_setup.strict_service(), node.server(own), node.client(own), outside(node.client(own, "plain")))
+        server = with_container(node.server(own), "listener", mesh.client)
+        server["spec"]["containers"][-1]["command"] = ["httpd", "-f", "-p", "15006"]
+        own.start(*node_setup.strict_service(), server, node.client(own), outside(node.client(own, "plain")))
         label(own, "ambient")
         expect_protected(own)
         own.expect("the label causes no warning", lambda: events(own, f"involvedObject.name={own.name}"), "", 0)
