@@ -261,6 +261,13 @@ impl Action {
         Self::Respond(DirectResponse { status: 403, body: b"the external authorizer cannot be asked\n".into() })
     }
 
+    /// Returns the action that stands in for a guard whose configuration is refused.
+    #[must_use]
+    pub fn deny_for_invalid_guard() -> Self {
+        let body = b"a filter that guards this request is invalid; see `isthmus config`\n";
+        Self::Respond(DirectResponse { status: 403, body: body.into() })
+    }
+
     /// Returns true if it selects connections, and is no step in the way of a request.
     #[must_use]
     pub fn is_of_connections(&self) -> bool {

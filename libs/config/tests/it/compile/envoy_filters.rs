@@ -173,7 +173,10 @@ fn a_refused_authorizer_denies_its_requests() {
         let [finding] = &compiled.findings[..] else { panic!("{patches:?}: {:?}", compiled.findings) };
         assert!(finding.kind == Kind::FullyInvalid && finding.reason.ends_with("get 403"), "{finding}");
         let [denial] = &resource(&compiled).filters[..] else { panic!("{patches:?}") };
-        assert_eq!((&denial.action, &denial.directions), (&Action::deny(), &vec![Direction::Inbound]));
+        assert_eq!(
+            (&denial.action, &denial.directions),
+            (&Action::deny_for_invalid_guard(), &vec![Direction::Inbound])
+        );
         assert_eq!((denial.labels.len(), denial.is_fallback), (1, false));
     }
     let of_custom_policy = authorizer.replace("INSERT_BEFORE", "MERGE");

@@ -262,7 +262,7 @@ fn a_refused_script_denies_its_requests_only_if_it_may_answer_or_change_them() {
         envoy_filter("bookinfo/a", &lua(&format!("inlineCode: {broken:?}"))),
         envoy_filter("bookinfo/a", &lua(&format!("inlineCod: {guard:?}"))),
     ] {
-        assert_eq!(actions(&text), [Action::deny()], "{text}");
+        assert_eq!(actions(&text), [Action::deny_for_invalid_guard()], "{text}");
     }
     assert!(matches!(actions(&extension("bookinfo/a", "", guard))[..], [Action::Script(_)]));
     assert_eq!(recover_policies(&extension("bookinfo/a", "", &format!("{LOGGING} end"))), []);

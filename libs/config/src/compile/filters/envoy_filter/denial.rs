@@ -135,5 +135,13 @@ fn denial(
     conditions: Vec<Condition>,
 ) -> Filter {
     let origin = format!("{}, which is refused", located.describe());
-    Filter { origin, labels, directions, level: Level::Route, conditions, action: Action::deny(), is_fallback: false }
+    Filter {
+        origin,
+        labels,
+        directions,
+        level: Level::Route,
+        conditions,
+        action: Action::deny_for_invalid_guard(),
+        is_fallback: false,
+    }
 }

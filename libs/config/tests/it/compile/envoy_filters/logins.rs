@@ -52,7 +52,10 @@ fn a_refused_login_denies_its_requests_and_names_the_remedy() {
         let compiled = compile(&[&patches]);
         let [finding] = &compiled.findings[..] else { panic!("{patches}: {:?}", compiled.findings) };
         assert!(finding.kind == Kind::FullyInvalid && finding.reason.contains(remedy), "{finding}");
-        assert!(resource(&compiled).filters.iter().any(|filter| filter.action == Action::deny()), "{patches}");
+        assert!(
+            resource(&compiled).filters.iter().any(|filter| filter.action == Action::deny_for_invalid_guard()),
+            "{patches}"
+        );
     }
 }
 
