@@ -11,6 +11,8 @@ mod send_buffer;
 #[cfg(test)]
 mod simulation;
 
+use std::ops::Range;
+
 use self::{leg::Leg, record::Record, send_buffer::SendBuffer};
 pub use self::{
     moves::{Move, Position},
@@ -210,6 +212,11 @@ impl<T> Stream<T> {
     /// Returns the memory of the bytes that it keeps.
     pub fn memory(&self) -> usize {
         self.buffer.memory()
+    }
+
+    /// Returns the offsets of the outgoing bytes that the peer has not acknowledged, whether they are kept or forgotten.
+    pub fn unacknowledged(&self) -> Range<u64> {
+        self.buffer.acknowledged..self.buffer.end
     }
 
     /// Forgets the oldest sent bytes, until the rest fits into `memory`.

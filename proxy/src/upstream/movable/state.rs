@@ -199,7 +199,7 @@ impl State {
             self.read_last_bytes();
             self.lose_leg();
         }
-        if let Some(limit) = self.account.limit(self.stream.memory()) {
+        if let Some(limit) = self.account.limit(self.stream.memory(), self.stream.unacknowledged()) {
             self.stream.forget_beyond(limit);
         }
         self.account.set(self.stream.memory());
