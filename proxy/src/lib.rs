@@ -42,6 +42,7 @@ mod inbound;
 mod ingress;
 pub mod jwt;
 mod listeners;
+mod log_limit;
 pub mod metrics;
 pub mod node;
 mod outbound;

@@ -8,10 +8,7 @@ mod messages;
 mod transport;
 mod verdict;
 
-use std::{
-    rc::Rc,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::rc::Rc;
 
 use isthmus_core::{ext_authz::Authorizer, request::response_flag::ResponseFlag, telemetry::trace_context::request_id};
 use isthmus_http::{Request, Response};
@@ -21,6 +18,7 @@ use self::{check::Check, verdict::Verdict};
 use super::{client::Call, denial::Denial};
 use crate::{
     clock::now,
+    log_limit::LogLimit,
     protocol::local_reply::local_reply,
     telemetry::{Record, head::Head},
     worker::Worker,
@@ -92,9 +90,8 @@ fn denial(response: Response, details: &str) -> Denial {
 
 /// Logs at most one failure a minute.
 fn log_failure(authorizer: &Authorizer, reason: &str) {
-    static LOGGED_MINUTE: AtomicU64 = AtomicU64::new(u64::MAX);
-    let minute = now().as_secs() / 60;
-    if LOGGED_MINUTE.swap(minute, Ordering::Relaxed) != minute {
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    if LOG_LIMIT.allows(now()) {
         let ((host, port), fail_open) = (authorizer.address(), authorizer.status_on_error().is_none());
         tracing::warn!(host, port, fail_open, reason, "the external authorizer fails");
     }

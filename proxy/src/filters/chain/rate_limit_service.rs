@@ -1,10 +1,6 @@
 //! Asks a user's rate limit service about a request, in Envoy's protocol (`envoy.service.ratelimit.v3`).
 
-use std::{
-    rc::Rc,
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::{rc::Rc, time::Duration};
 
 use isthmus_core::{
     model::filter::{Bucket, Descriptor, GlobalLimit},
@@ -15,6 +11,7 @@ use prost::Message;
 
 use crate::{
     clock::now,
+    log_limit::LogLimit,
     routing::callout::request::{self, CONNECT_GRACE, GRPC, GRPC_PREFIX, grpc_message},
     worker::Worker,
 };
@@ -24,7 +21,7 @@ const OVER_LIMIT: u32 = 2;
 
 /// Returns the service's answer. `None` means that it gave none in time, which is logged once a minute.
 pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: Vec<Descriptor>) -> Option<Answer> {
-    static LOGGED_MINUTE: AtomicU64 = AtomicU64::new(u64::MAX);
+    static LOG_LIMIT: LogLimit = LogLimit::new();
     let GlobalLimit { host, port, domain, timeout, .. } = limit;
     let entries =
         |pairs: Descriptor| Entries { entries: pairs.into_iter().map(|(key, value)| Pair { key, value }).collect() };
@@ -36,12 +33,10 @@ pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: V
         Ok(Ok(Ok(answer))) => answer,
         _ => Err(format!("no answer within {timeout:?}")),
     };
-    let minute = now().as_secs() / 60;
-    if let Err(reason) = &answer {
-        let logged_minute = LOGGED_MINUTE.swap(minute, Ordering::Relaxed);
-        if logged_minute != minute {
-            tracing::warn!(host, port, reason, "the rate limit service fails; requests follow failure_mode_deny");
-        }
+    if let Err(reason) = &answer
+        && LOG_LIMIT.allows(now())
+    {
+        tracing::warn!(host, port, reason, "the rate limit service fails; requests follow failure_mode_deny");
     }
     answer.ok()
 }

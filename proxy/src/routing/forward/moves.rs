@@ -22,6 +22,8 @@ use self::{
     zone_review::ZoneReview,
 };
 use crate::{
+    clock::now,
+    log_limit::LogLimit,
     upstream::{
         connect::TunnelledStream,
         movable::{Driver, Role, stream_key},
@@ -118,7 +120,7 @@ impl Mover {
             }
             // It is boxed, because most streams never move.
             if let Err(error) = Box::pin(self.relocate(driver)).await {
-                tracing::debug!(cluster = %self.opener.cluster, %error, "a connection is reset: it cannot be repaired");
+                self.log_reset(driver, &error);
                 return self.count(driver, Reason::Loss, "reset");
             }
             pause(driver, PAUSE_AFTER_MOVE).await;
@@ -248,6 +250,18 @@ impl Mover {
         }
         self.losses += 1;
         if self.losses > MAX_LOSSES { Err(LegError::TooManyLosses) } else { Ok(()) }
+    }
+
+    /// Warns once a minute, because a gateway takes many connections with it.
+    fn log_reset(&self, driver: &Driver, error: &LegError) {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        let cluster = &self.opener.cluster;
+        let reason = error.to_string();
+        if !driver.is_released() && LOG_LIMIT.allows(now()) {
+            tracing::warn!(%cluster, reason, "a connection is reset: it cannot be repaired");
+        } else {
+            tracing::debug!(%cluster, reason, "a connection is reset: it cannot be repaired");
+        }
     }
 
     fn count(&self, driver: &Driver, reason: Reason, result: &str) {
