@@ -9,8 +9,8 @@ use isthmus_localmesh::state::StateDir;
 
 use super::global::GLOBAL_OPTIONS;
 
-/// Maximum number of gateways per cluster: a third one shows nothing that two do not.
-const MAX_GATEWAYS: i64 = 2;
+/// Maximum number of gateways per cluster: one for each zone of a large region.
+const MAX_GATEWAYS: i64 = 6;
 
 /// Environment variable with the default of `--state-dir`.
 const STATE_DIR_VARIABLE: &str = "ISTHMUS_STATE_DIR";
@@ -140,4 +140,16 @@ pub struct UpArgs {
     /// Run as the background process of --detach.
     #[arg(long, hide = true)]
     pub background: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::UpArgs;
+
+    #[test]
+    fn each_of_three_zones_can_have_a_gateway() {
+        let up = <UpArgs as clap::Args>::augment_args(clap::Command::new("up"));
+        let matches = up.try_get_matches_from(["up", "--gateways", "3"]).unwrap();
+        assert_eq!(matches.get_one::<u8>("gateways"), Some(&3));
+    }
 }
