@@ -61,6 +61,8 @@ const ROUTER_HEADERS: [&str; 4] =
     ["x-envoy-max-retries", "x-envoy-retry-grpc-on", "x-envoy-retry-on", "x-envoy-upstream-rq-per-try-timeout-ms"];
 const OTHER_METHODS: &str = "docs/traffic/lua.md lists those that are";
 const SANDBOX: &str = "a script has no files, sockets or processes; use httpCall to ask a service";
+const UNCHECKED_LOAD: &str = "what it loads cannot be checked, and a script has no files; paste the module's Lua into the \
+                              script, or name a built-in library as in require('bit')";
 /// Characters of a name that a message quotes.
 const MAX_NAME: usize = 80;
 
@@ -185,13 +187,20 @@ impl<'a> Script<'a> {
             let (_, remedy) = MISSING_METHODS.iter().find(|(names, _)| names.contains(method))?;
             return (!self.fields.contains(method)).then(|| format!("the method {method} is not offered; {remedy}"));
         }
+        if renames_require(tokens) {
+            return Some(UNCHECKED_LOAD.into());
+        }
         let is_field = matches!(before, Some(Symbol("." | ":")));
         match tokens.strip_prefix(&[Word("_G"), Symbol(".")]).unwrap_or(tokens) {
             _ if is_field => None,
-            [Word("require"), Symbol("("), Text(name), ..] | [Word("require"), Text(name), ..] => {
+            [Word("require"), Symbol("("), Text(name), Symbol(")"), ..] | [Word("require"), Text(name), ..] => {
                 let reason =
                     || format!("there is no module {}; paste its Lua into the script", printable(name, MAX_NAME));
                 (!LIBRARIES.contains(name)).then(reason)
+            }
+            [Word("require"), Symbol("("), ..] if before != Some(&Word("function")) => Some(UNCHECKED_LOAD.into()),
+            [Word("_G"), Symbol("["), Text(name), Symbol("]"), ..] if LOADERS.contains(name) => {
+                Some(UNCHECKED_LOAD.into())
             }
             [Word(name), ..] if self.defined.contains(name) => None,
             [Word(library), Symbol("."), Word(field), ..] | [Word(library), Symbol("["), Text(field), ..]
@@ -204,6 +213,17 @@ impl<'a> Script<'a> {
             }
             _ => None,
         }
+    }
+}
+
+/// Returns true if the first tokens give `require` another name, under which its calls would not be found.
+fn renames_require(tokens: &[Token<'_>]) -> bool {
+    let [Word(name), Symbol("="), value @ ..] = tokens else { return false };
+    match value.strip_prefix(&[Word("_G"), Symbol(".")]).unwrap_or(value) {
+        // Libraries write `local require, type = require, type`, which keeps the name.
+        [Word("require"), Symbol("(" | "," | "==" | "~") | Text(_) | Word("and"), ..] => false,
+        [Word("require"), ..] => *name != "require",
+        _ => false,
     }
 }
 

@@ -30,6 +30,10 @@ fn what_the_sandbox_lacks_is_found_with_its_line() {
         ("local ffi = require 'ffi'", "ffi"),
         ("local file = io.open('/etc/hosts')", "io.open"),
         ("a = 'b' .. os.execute('id')", "os.execute"),
+        ("if require then require(name).check() end", "cannot be checked"),
+        ("require('string' .. suffix)", "cannot be checked"),
+        ("local import = _G.require", "cannot be checked"),
+        ("_G['dofile']('a')", "cannot be checked"),
         ("dofile('a')", "dofile"),
         ("library = (loadfile 'a')()", "loadfile"),
         ("pcall(dofile, 'a')", "dofile"),
@@ -49,6 +53,7 @@ fn names_that_only_look_like_it_pass() {
     for source in [
         "local host = 'docker.io.example' .. [[io.open]]",
         "local io = {}; io.size = 1",
+        "local require = require; local require, type = require, type; rules.require(name)",
         "local version = jit and jit.version",
         "function describe(package) return package.name end",
         "print(settings.io.limit, os.date('%Y'), debug.traceback())",
