@@ -22,6 +22,10 @@ use crate::resource::{
 /// Reads an object that has faults. `None`: it is no security policy.
 pub(super) fn from_tree(line: u64, root: &Node<'_>, default_namespace: &str) -> Option<Object> {
     let kind = nearest(field(root, "kind")?.text()?, KINDS)?;
+    Some(of_kind(kind, line, root, default_namespace))
+}
+
+fn of_kind(kind: &'static str, line: u64, root: &Node<'_>, default_namespace: &str) -> Object {
     let of_metadata = |name| field(field(root, "metadata")?, name);
     let text = |name| of_metadata(name).or_else(|| root.get(name))?.text().filter(|text| !text.is_empty());
     let metadata = Metadata {
@@ -32,21 +36,27 @@ pub(super) fn from_tree(line: u64, root: &Node<'_>, default_namespace: &str) -> 
     };
     let selection = selection(field(root, "spec").unwrap_or(root));
     let body = Body::Security(SecuritySpec::Invalid(kind, selection.into()));
-    Some(Object { line, metadata, body, source: Source::default() })
+    Object { line, metadata, body, source: Source::default() }
 }
 
 /// Reads a document with a syntax error: the blocks that are YAML by themselves, and otherwise single words.
-pub(super) fn from_text(DocumentText { line, text }: DocumentText<'_>, default_namespace: &str) -> Option<Object> {
+/// `None`: it has none of these kinds.
+pub(super) fn from_text(
+    DocumentText { line, text }: DocumentText<'_>,
+    kinds: &[&'static str],
+    default_namespace: &str,
+) -> Option<Object> {
     let scalar = |key: &'static str, text: &str| Node {
         key: key.into(),
         ..Node::new(line, Value::Scalar { text: text.to_owned().into(), is_quoted: true })
     };
     let kind_line = text.lines().find(|line| line.starts_with("kind"));
-    let kind = words_after("kind", kind_line.unwrap_or(text)).find_map(|word| nearest(word, KINDS))?;
-    let mut fields = vec![scalar("kind", kind)];
+    let kind = words_after("kind", kind_line.unwrap_or(text)).find_map(|word| nearest(word, kinds.iter().copied()))?;
+    let mut fields = vec![];
     fields.extend(["name", "namespace"].iter().filter_map(|key| Some(scalar(key, words_after(key, text).next()?))));
-    fields.extend(["metadata", "selector", "targetRef", "targetRefs"].iter().filter_map(|key| block(key, text)));
-    from_tree(line, &Node::new(line, Value::Mapping(fields)), default_namespace)
+    let blocks = ["metadata", "selector", "workloadSelector", "targetRef", "targetRefs"];
+    fields.extend(blocks.iter().filter_map(|key| block(key, text)));
+    Some(of_kind(kind, line, &Node::new(line, Value::Mapping(fields)), default_namespace))
 }
 
 /// Returns the field with this name, also if it is misspelt.

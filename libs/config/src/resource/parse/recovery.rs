@@ -14,7 +14,12 @@ use crate::resource::{
     Body, Metadata, Object,
     cost::{Cost, MAX_FILE_BYTES},
     duplicates::identity,
-    istio::{script, security::SecuritySpec},
+    istio::{
+        envoy_filter::{EnvoyFilterSpec, Selector},
+        script,
+        security::{KINDS, SecuritySpec},
+        traffic_extension::TrafficExtensionSpec,
+    },
 };
 
 /// A longer document is only searched for the names of policies. Its tree could take forty times its length.
@@ -36,7 +41,8 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
             Some(Ok(root)) => items(document.line, &root).into_iter().for_each(|(line, item)| recovery.add(line, item)),
             Some(Err(_)) | None => {
                 for item in text::split_items(document) {
-                    let invalid = invalid_policy::from_text(item, DEFAULT_NAMESPACE);
+                    let invalid =
+                        invalid_policy::from_text(item, &KINDS, DEFAULT_NAMESPACE).or_else(|| guard_from_text(item));
                     let Some(invalid) = invalid.or_else(|| invalid_constraints::from_text(item)) else { continue };
                     recovery.add_reduced(invalid);
                 }
@@ -124,9 +130,39 @@ impl Recovery {
         // Policies whose names cannot be read are different policies all the same.
         let is_nameless = policy.metadata.name.is_empty() && !self.budget.is_exceeded();
         if is_nameless || self.reduced.insert(identity(&policy)) {
-            self.policies.push(policy);
+            self.policies.push(with_body_of_guard(policy));
         }
     }
+}
+
+/// Reads a document with a syntax error like a security policy, if it may have a guard.
+fn guard_from_text(document: text::DocumentText<'_>) -> Option<Object> {
+    let object = invalid_policy::from_text(document, &["EnvoyFilter", "TrafficExtension"], DEFAULT_NAMESPACE)?;
+    let content: String =
+        document.text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
+    let words = content.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let has_unread_source = words.skip_while(|word| !script::holds_sources(word)).any(script::is_unread_source);
+    (has_unread_source || script::is_guard(&content)).then_some(object)
+}
+
+/// Turns a result of [`guard_from_text`] into a partial object of its kind. Other objects stay as they are.
+fn with_body_of_guard(mut object: Object) -> Object {
+    object.body = match &object.body {
+        Body::Security(SecuritySpec::Invalid("EnvoyFilter", selection)) => {
+            let workload_selector = Selector { labels: selection.selector.match_labels.clone() };
+            Body::EnvoyFilter(EnvoyFilterSpec { workload_selector, ..EnvoyFilterSpec::default() }.into())
+        }
+        Body::Security(SecuritySpec::Invalid("TrafficExtension", selection)) => {
+            Body::TrafficExtension(Box::new(TrafficExtensionSpec {
+                selector: selection.selector.clone(),
+                target_refs: selection.target_refs.clone(),
+                ..TrafficExtensionSpec::default()
+            }))
+        }
+        _ => return object,
+    };
+    object.source.is_partial = true;
+    object
 }
 
 fn has_guard(node: &Node<'_>) -> bool {

@@ -253,6 +253,9 @@ fn a_refused_script_denies_its_requests_only_if_it_may_answer_or_change_them() {
     for text in [
         extension("bookinfo/a", "", &broken),
         extension("bookinfo/a", "phase: NEVER", guard),
+        extension("bookinfo/a", "phase: [", guard),
+        envoy_filter("bookinfo/a", &lua(&format!("inlineCode: [{guard:?}"))),
+        envoy_filter("bookinfo/a", &lua("default_source_code: {filename: [a.lua}")),
         extension("bookinfo/a", "", &format!("{SIMPLE} end")),
         extension("bookinfo/a", "", "function envoy_on_request(r) r:headers():\u{b7}remove('x-user') end"),
         extension("bookinfo/a", "", "function envoy_on_request(r) require('login').check(r) end"),
@@ -266,6 +269,7 @@ fn a_refused_script_denies_its_requests_only_if_it_may_answer_or_change_them() {
     }
     assert!(matches!(actions(&extension("bookinfo/a", "", guard))[..], [Action::Script(_)]));
     assert_eq!(recover_policies(&extension("bookinfo/a", "", &format!("{LOGGING} end"))), []);
+    assert_eq!(recover_policies(&extension("bookinfo/a", "phase: [", LOGGING)), []);
 }
 
 #[test]

@@ -83,6 +83,10 @@ fn denials(located: &Located, spec: &EnvoyFilterSpec, objects: &LocalObjects) ->
     let reading = Reading::default();
     let patches = spec.config_patches.iter().map(|patch| reading.root(patch, String::new()));
     let labels = labels(located, spec, objects);
+    // The parser keeps an invalid object only for its guard, so the guard is in patches that could not be read.
+    if located.object.source.is_partial && spec.config_patches.is_empty() {
+        return vec![denial(located, labels, ALL_DIRECTIONS.into(), vec![])];
+    }
     let mut denials = vec![];
     let guards = |patch: &Node<'_>| needs_authorizer(patch) || script::has_guard(&patch.whole());
     for patch in patches.filter(|patch| !patch.get("apply_to").is("CLUSTER") && guards(patch)) {
