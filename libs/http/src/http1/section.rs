@@ -29,6 +29,10 @@ impl HeadError {
         Self { status: StatusCode::BAD_REQUEST, detail: detail.to_string(), is_http: true }
     }
 
+    pub(super) fn late() -> Self {
+        Self { status: StatusCode::REQUEST_TIMEOUT, ..Self::bad("its head did not arrive in time") }
+    }
+
     fn too_large(what: &str, limits: HeadLimits) -> Self {
         let detail = format!("its head has {what}; {}", limits.describe());
         Self { status: StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, detail, is_http: true }

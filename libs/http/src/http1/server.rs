@@ -118,7 +118,7 @@ impl<F: Future<Output = ()>> Server<'_, F> {
                 }
                 ready!(self.timer.as_mut().poll(context));
                 if Instant::now() >= deadline {
-                    return Poll::Ready(Ok(None));
+                    return Poll::Ready(if is_idle { Ok(None) } else { Err(HeadError::late()) });
                 }
                 self.timer.as_mut().reset(deadline);
             }

@@ -225,8 +225,11 @@ async fn silent_and_old_connections_end_as_in_envoy() {
         patch(&mut mesh, "context: GATEWAY", extension(MANAGER, yaml(fields))).await;
         for to in [envoy.listener(index), ingress.port(8080)] {
             let mut stream = send(to, bytes).await;
+            let mut received = vec![];
             // The end may be a reset.
-            assert!(timeout(TIMEOUT, stream.read_to_end(&mut vec![])).await.is_ok(), "{fields} at {to}");
+            assert!(timeout(TIMEOUT, stream.read_to_end(&mut received)).await.is_ok(), "{fields} at {to}");
+            let is_head_late = fields.starts_with("request_headers_timeout");
+            assert_eq!(received.starts_with(b"HTTP/1.1 408"), is_head_late, "{fields} at {to}");
         }
     }
 }
