@@ -1,22 +1,39 @@
 //! Says of each of Istio's gateways how it is replaced, and which value gives the ingress its names.
 
-use isthmus_access::json::text_at;
+use isthmus_access::json::{list_at, text_at};
 use isthmus_config::analysis::Level;
 use isthmus_core::model::ingress::{GatewayNames, INGRESS_NAMES_VALUE, ISTIO_NAMES_VALUE, IngressNames, OWN_GATEWAYS};
+use isthmus_inject::names::PROXY_CONFIG;
 use serde_json::{Value, json};
 
 use super::reach;
 use crate::{
     finding::Finding,
     mesh::Mesh,
-    objects::{label, name_of, namespace_of},
+    objects::{annotation, label, name_of, namespace_of},
     workload::{Mode, Workload},
 };
+
+/// Unlike the variables that Istio's charts give a gateway, this variable changes how long connections last.
+const IDLE_TIMEOUT: &str = "ISTIO_META_IDLE_TIMEOUT";
 
 pub fn findings(mesh: &Mesh<'_>) -> Vec<Finding> {
     let gateways: Vec<_> = mesh.namespaces.values().flat_map(|namespace| namespace.in_mode(Mode::Gateway)).collect();
     let selectors = mesh.objects.of_kind("Gateway").iter().filter_map(|object| lost_selector(object, &gateways));
-    gateways.iter().copied().map(finding).chain(selectors).collect()
+    let timeouts = gateways.iter().copied().filter_map(lost_idle_timeout);
+    gateways.iter().copied().map(finding).chain(selectors).chain(timeouts).collect()
+}
+
+fn lost_idle_timeout(gateway: &Workload<'_>) -> Option<Finding> {
+    let containers = list_at(gateway.template, "/spec/containers");
+    let mut variables = containers.iter().flat_map(|container| list_at(container, "/env"));
+    let is_set = variables.any(|variable| text_at(variable, "/name") == IDLE_TIMEOUT)
+        || annotation(gateway.template, PROXY_CONFIG).is_some_and(|config| config.contains(IDLE_TIMEOUT));
+    is_set.then(|| {
+        let reason = format!("its variable {IDLE_TIMEOUT} has no effect on a gateway of this mesh");
+        let remedy = "set common_http_protocol_options.idle_timeout, and idle_timeout of tcp_proxy, in an EnvoyFilter";
+        Finding::new(Level::Warning, "Gateway", gateway.object, reason).remedy(remedy)
+    })
 }
 
 /// Reports a Gateway that selects its proxies by a label which is not among the names that a built-in gateway takes over.

@@ -147,3 +147,22 @@ fn a_script_may_select_the_deployment_of_a_gateway() {
     let findings = cluster.findings();
     assert!(!findings.iter().any(|one| one.contains("NoEndpoints EnvoyFilter")), "{findings:?}");
 }
+
+#[test]
+fn the_idle_timeout_of_a_gateway_gets_a_warning() {
+    for (name, is_lost) in [("ISTIO_META_IDLE_TIMEOUT", true), ("ISTIO_META_MESH_ID", false)] {
+        let mut gateway = fixed_gateway("istio-system/edge");
+        gateway["spec"]["template"]["spec"]["containers"][0]["env"] = json!([{ "name": name, "value": "5s" }]);
+        let findings = Cluster::with([gateway]).findings();
+        assert_eq!(findings.iter().any(|one| one.starts_with("warning Gateway Deployment")), is_lost, "{findings:?}");
+    }
+}
+
+#[test]
+fn a_switch_for_dns_gets_a_finding_only_if_it_is_off() {
+    for value in ["true", "false"] {
+        let mut cluster = Cluster::new();
+        cluster.set_mesh_config(json!({ "defaultConfig": { "proxyMetadata": { "ISTIO_META_DNS_CAPTURE": value } } }));
+        assert_eq!(cluster.findings().is_empty(), value == "true");
+    }
+}

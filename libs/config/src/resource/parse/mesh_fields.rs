@@ -24,6 +24,10 @@ const ALTERNATIVES: &[(&str, &str)] = &[
     ("enableEnvoyAccessLogService envoyAccessLogService", "send logs to a provider of the kind envoyOtelAls"),
 ];
 
+/// The variables of Istio's proxy that turn on what a sidecar does by default.
+const DEFAULT_SWITCHES: [&str; 3] =
+    ["ISTIO_META_DNS_CAPTURE", "ISTIO_META_DNS_AUTO_ALLOCATE", "EXIT_ON_ZERO_ACTIVE_CONNECTIONS"];
+
 /// Returns what takes the place of a field.
 pub(super) fn alternative(name: &str) -> &'static str {
     let found = ALTERNATIVES.iter().find(|(names, _)| names.split(' ').any(|known| known == name));
@@ -35,6 +39,10 @@ pub(super) fn is_fulfilled(name: &str, field: &Node<'_>) -> bool {
     let only_minimum = field.text_at(&["minProtocolVersion"]).filter(|_| field.children().len() == 1);
     match name {
         "holdApplicationUntilProxyStarts" | "enablePrometheusMerge" | "enableAutoMtls" => field.text() == Some("true"),
+        "proxyMetadata" => field
+            .children()
+            .iter()
+            .all(|variable| DEFAULT_SWITCHES.contains(&&*variable.key) && variable.text() == Some("true")),
         "ingressSelector" => field.text() == Some("ingressgateway"),
         "ingressService" => field.text() == Some("istio-ingressgateway"),
         "ingressClass" => field.text() == Some("istio"),
