@@ -7,6 +7,7 @@ pub(super) mod rate_limit;
 mod references;
 mod script_coverage;
 pub(super) mod scripts;
+mod tls_coverage;
 mod traffic_extension;
 
 use std::collections::BTreeMap;
@@ -77,6 +78,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
                     output.script_references.extend(scripts::references(located, &new));
                     with_scripts.push((located, namespace, new.clone()));
                 }
+                output.findings.extend(tls_coverage::report(located, namespace, &new, sources));
                 positions.push((located, namespace, filters.len()..filters.len() + new.len()));
                 filters.extend(new);
                 None
@@ -93,7 +95,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
         .into_iter()
         .filter_map(|(located, namespace, range)| Some((located, namespaces.get(&namespace)?.0.get(range)?)))
         .collect();
-    references::report(&accepted, sources.objects, &mut output.findings);
+    references::report(&accepted, &sources.reader, &mut output.findings);
     scripts::report_unknown_names(&with_scripts, &mut output.findings);
     for (namespace, (filters, _)) in namespaces.into_iter().filter(|(_, (filters, _))| !filters.is_empty()) {
         output.resources.push(Resource::Filters(Filters::new(namespace.map(Into::into), filters)));

@@ -115,7 +115,11 @@ impl SharedObjects {
     fn outdated_units(&self, outdated: &Outdated<'_>) -> BTreeSet<Unit> {
         let mut changed = BTreeSet::from_iter(outdated.shared.then_some(Dependency::Shared));
         for id in outdated.named.changed.keys() {
-            changed.extend([Dependency::Object(id.clone()), Dependency::Kind(id.kind, Arc::clone(&id.namespace))]);
+            changed.extend([
+                Dependency::Object(id.clone()),
+                Dependency::Kind(id.kind, Arc::clone(&id.namespace)),
+                Dependency::AllOfKind(id.kind),
+            ]);
         }
         changed.extend(outdated.selectors.iter().cloned().map(Dependency::Selectors));
         for name in outdated.services {

@@ -13,17 +13,17 @@ use isthmus_core::{
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::{local_objects::LocalObjects, located::Located},
+        inputs::{dependencies::Reader, located::Located, named::ISTIO_GATEWAY},
     },
     resource::{Body, istio::gateway::Protocol},
 };
 
 /// `accepted` has each object that applies, with its filters. An object gets each finding once.
-pub(super) fn report(accepted: &[(&Located, &[Filter])], objects: &LocalObjects, findings: &mut Vec<Finding>) {
+pub(super) fn report(accepted: &[(&Located, &[Filter])], reader: &Reader<'_>, findings: &mut Vec<Finding>) {
     let all = accepted.iter().flat_map(|(_, filters)| filters.iter());
     let unset = unset_namespaces(all.clone());
     let has_gateway = all.clone().any(|filter| named_gateway(filter).is_some());
-    let serves_https = if has_gateway { gateways(objects) } else { BTreeMap::new() };
+    let serves_https = if has_gateway { gateways(reader) } else { BTreeMap::new() };
     let mut requirements = BTreeMap::<&String, BTreeSet<&String>>::new();
     for filter in all {
         if let Action::Authenticate(own) = &filter.action {
@@ -46,8 +46,8 @@ pub(super) fn report(accepted: &[(&Located, &[Filter])], objects: &LocalObjects,
 }
 
 /// Returns for each Istio Gateway whether it has a server for HTTPS.
-fn gateways(objects: &LocalObjects) -> BTreeMap<String, bool> {
-    let described = objects.shared().filter_map(|located| {
+fn gateways(reader: &Reader<'_>) -> BTreeMap<String, bool> {
+    let described = reader.all_of_kind(ISTIO_GATEWAY).filter_map(|located| {
         let Body::Gateway(spec) = &located.object.body else { return None };
         let serves_https = spec.servers.iter().any(|server| matches!(server.port.protocol, Protocol::Https));
         Some((located.qualified_name(), serves_https))

@@ -19,6 +19,8 @@ pub(crate) enum Dependency {
     Object(ObjectId),
     /// The objects of a kind in a namespace.
     Kind(&'static str, Arc<str>),
+    /// The objects of a kind in all namespaces.
+    AllOfKind(&'static str),
     Service(ServiceName),
     /// The services of a namespace.
     Services(Arc<str>),
@@ -51,6 +53,11 @@ impl<'a> Reader<'a> {
     pub(crate) fn of_kind(&self, kind: &'static str, namespace: &str) -> impl Iterator<Item = &'a Located> + use<'a> {
         self.note(Dependency::Kind(kind, namespace.into()));
         self.objects.of_kind(kind, namespace)
+    }
+
+    pub(crate) fn all_of_kind(&self, kind: &'static str) -> impl Iterator<Item = &'a Located> + use<'a> {
+        self.note(Dependency::AllOfKind(kind));
+        self.objects.all_of_kind(kind)
     }
 
     pub(crate) fn note(&self, dependency: Dependency) {

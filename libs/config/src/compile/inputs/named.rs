@@ -59,6 +59,11 @@ impl NamedObjects {
         own.filter_map(|(_, definitions)| definitions.last())
     }
 
+    pub(crate) fn all_of_kind(&self, kind: &'static str) -> impl Iterator<Item = &Located> + use<'_> {
+        let from = self.definitions.range(ObjectId::new(kind, "", "")..);
+        from.take_while(move |(id, _)| id.kind == kind).filter_map(|(_, definitions)| definitions.last())
+    }
+
     pub(super) fn insert(&mut self, located: &Located) {
         self.edit(located, |definitions| {
             definitions.reserve_exact(1);

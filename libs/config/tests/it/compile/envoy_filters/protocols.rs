@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_config::compile::finding::Kind;
+use isthmus_config::compile::{Compilation, finding::Kind};
 use isthmus_core::{
     model::{
         TcpKeepalive,
@@ -14,6 +14,7 @@ use isthmus_core::{
 };
 
 use super::{compile, filters, manager, patch, resource};
+use crate::compile::support::{Cluster, yaml};
 
 const LOG: &str = "access_log: [{typed_config: {'@type': v3.FileAccessLog, path: /dev/stdout}}]";
 
@@ -96,5 +97,30 @@ fn what_differs_from_envoy_gets_a_finding() {
         let compiled = compile(&[&patch]);
         let [finding] = &compiled.findings[..] else { panic!("{patch}: {:?}", compiled.findings) };
         assert!(finding.kind == kind && finding.reason.contains(reason), "{finding}");
+    }
+}
+
+#[test]
+fn tls_params_that_a_later_gateway_cannot_follow_get_a_finding() {
+    let labels = "{istio: ingressgateway}";
+    let patch = tls("listener: {filterChain: {sni: a.test}}", "tls_minimum_protocol_version: TLSv1_3");
+    let filter = yaml(
+        "EnvoyFilter shop/a",
+        "",
+        &format!("spec: {{workloadSelector: {{labels: {labels}}}, configPatches: [{patch}]}}"),
+    );
+    for (host, settings, reason, count) in [
+        ("a.test", "mode: ISTIO_MUTUAL", "tls_params have no effect", 1),
+        ("b.test", "mode: ISTIO_MUTUAL", "tls_params", 0),
+        ("a.test", "mode: SIMPLE, credentialName: a, maxProtocolVersion: TLSV1_2", "tls_params leave no version", 1),
+        ("a.test", "mode: SIMPLE, credentialName: a, minProtocolVersion: TLSV1_3", "tls_params", 0),
+    ] {
+        let mut cluster = Cluster::new("east", &[&filter], &[]);
+        let before = cluster.compile_next(Compilation::default());
+        let server = format!("{{hosts: [{host}], port: {{number: 443, protocol: HTTPS}}, tls: {{{settings}}}}}");
+        cluster.add_file(&yaml("Gateway web/a", "", &format!("spec: {{selector: {labels}, servers: [{server}]}}")));
+        let after = cluster.compile_next(before);
+        let found = after.compiled.findings.iter().filter(|finding| finding.reason.starts_with(reason));
+        assert_eq!(found.count(), count, "{server}");
     }
 }
