@@ -51,6 +51,9 @@ async fn a_post_that_fails_reaches_one_application_once() {
             assert_eq!(application.requests(path) - before, 1, "{way:?} {path}");
         }
     }
+    for (way, to) in ways.addresses(PORT) {
+        assert_eq!(status("GET", to, "/crash").await, "502", "{way:?}: a request that may be retried ends alike");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

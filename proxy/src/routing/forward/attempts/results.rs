@@ -82,7 +82,11 @@ impl Attempts<'_> {
         let Ok(response) = &outcome.response else { return };
         let failure = sidecar_failure(response);
         let reason = failure.map_or(response.status.as_str(), |flag| flag.as_str());
-        let error = AttemptError::retryable_response(&outcome.upstream, reason, error_detail(response));
+        let mut error = AttemptError::retryable_response(&outcome.upstream, reason, error_detail(response));
+        // A broken response gives 502, as it does without a sidecar or for a request that is not retried.
+        if let Some(flag @ ResponseFlag::UpstreamConnectionTermination) = failure {
+            error.flag = flag;
+        }
         if let Some(trace) = self.target.trace() {
             trace.fail_attempt(&error.detail);
         }
