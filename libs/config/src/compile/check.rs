@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use isthmus_core::{name::ServiceName, service_address};
 
 use super::{
-    FailoverByService, Finding,
+    FailoverByService, Finding, LocalCluster,
     context::Context,
     finding::{Kind, NO_ADDRESS},
     inputs::{local_objects::LocalObjects, workloads::Workloads},
@@ -27,6 +27,7 @@ const MAX_MISSING_ADDRESSES: usize = 20;
 /// Returns the findings of services and references, in no order.
 pub(super) fn findings(
     context: &Context,
+    cluster: &LocalCluster,
     objects: &LocalObjects,
     services: &Services,
     index: &ServiceIndex,
@@ -37,7 +38,7 @@ pub(super) fn findings(
     let mut findings: Vec<_> = objects.findings().chain(of_services).cloned().collect();
     findings.extend(lost_hosts(&reporting));
     findings.extend(misplaced::policies(objects, &context.roots));
-    regions::check(context, objects, &mut findings);
+    regions::check(context, cluster, objects, &mut findings);
     references::check_policies(objects, services, &mut findings);
     references::check_clusters(objects.shared(), context, &mut findings);
     findings

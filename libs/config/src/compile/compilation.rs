@@ -197,7 +197,7 @@ impl Compilation {
         if policies_outdated {
             self.policy_findings = check::policies(context, objects, services, &compiled.failover);
         }
-        findings.extend(check::findings(context, objects, services, index));
+        findings.extend(check::findings(context, inputs.local_cluster, objects, services, index));
         findings.extend(check::missing_addresses(&self.workloads, services, index));
         findings.extend(self.policy_findings.iter().chain(self.shared_objects.findings()).cloned());
         let references = self.shared_objects.script_references();

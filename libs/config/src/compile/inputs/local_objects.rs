@@ -44,6 +44,9 @@ pub(crate) struct Changes {
 /// Something of each object, by its file and its position there.
 type ByPosition<T> = BTreeMap<(Arc<str>, usize), T>;
 
+/// A DestinationRule, with the field and the name of each of its regions.
+type RuleRegions = (Located, BTreeSet<(String, String)>);
+
 /// All local objects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LocalObjects {
@@ -72,6 +75,8 @@ pub(crate) struct LocalObjects {
     service_entries: BTreeMap<String, ByPosition<Located>>,
     /// The Services and ServiceEntries that have a label for a waypoint, by file and position.
     naming_waypoints: ByPosition<Located>,
+    /// The DestinationRules that name regions.
+    naming_regions: ByPosition<RuleRegions>,
     /// The Canaries and Rollouts by namespace, and then by file and position.
     rollouts: BTreeMap<String, ByPosition<Arc<Object>>>,
     /// Errors of objects that do not depend on others, by file and position.
@@ -182,6 +187,7 @@ impl LocalObjects {
             self.named.remove(located);
         }
         self.naming_waypoints.remove(&place);
+        self.naming_regions.remove(&place);
         if let Entry::Occupied(mut entries) = self.service_entries.entry(located.qualified_name()) {
             entries.get_mut().remove(&place);
             if entries.get().is_empty() {
@@ -236,6 +242,12 @@ impl LocalObjects {
         {
             self.naming_waypoints.insert(place.clone(), located.clone());
         }
+        if let Body::DestinationRule(rule) = &object.body {
+            let regions = rule.named_regions();
+            if !regions.is_empty() {
+                self.naming_regions.insert(place.clone(), (located.clone(), regions));
+            }
+        }
         if rollouts::of(object).is_some() {
             self.rollouts.entry(located.namespace().into()).or_default().insert(place.clone(), Arc::clone(object));
         }
@@ -264,6 +276,10 @@ impl LocalObjects {
     /// Returns the Services and ServiceEntries that have a label for a waypoint.
     pub(crate) fn naming_waypoints(&self) -> impl Iterator<Item = &Located> {
         self.naming_waypoints.values()
+    }
+
+    pub(crate) fn naming_regions(&self) -> impl Iterator<Item = &RuleRegions> {
+        self.naming_regions.values()
     }
 
     pub(crate) fn services_and_entries(&self) -> impl Iterator<Item = &Located> {

@@ -4,7 +4,10 @@ mod connection_pool;
 mod load_balancer;
 mod validation;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use isthmus_core::{
     duration,
@@ -67,6 +70,29 @@ impl DestinationRuleSpec {
             }
         }
         all
+    }
+
+    /// Returns each region that a `localityLbSetting` in force names, with the path of its entry.
+    pub(crate) fn named_regions(&self) -> BTreeSet<(String, String)> {
+        let mut named = BTreeSet::new();
+        for (path, policy) in self.policies() {
+            let setting = policy.load_balancer.and_then(|balancer| balancer.locality_lb_setting);
+            let Some(setting) = setting.filter(|setting| setting.enabled != Some(false)) else { continue };
+            let mut add = |list: &str, index: usize, locality: &str| {
+                let region = locality.split_once('/').map_or(locality, |(region, _)| region);
+                if !region.is_empty() && !region.contains('*') {
+                    named.insert((format!("{path}.loadBalancer.localityLbSetting.{list}[{index}]"), region.to_owned()));
+                }
+            };
+            for (index, entry) in setting.failover.iter().enumerate() {
+                add("failover", index, &entry.from);
+                add("failover", index, &entry.to);
+            }
+            for (index, entry) in setting.distribute.iter().enumerate() {
+                entry.to.keys().chain([&entry.from]).for_each(|locality| add("distribute", index, locality));
+            }
+        }
+        named
     }
 }
 

@@ -176,3 +176,17 @@ fn a_service_or_its_namespace_keeps_requests_on_the_node_unless_a_rule_says_othe
         assert_eq!(priorities(&cluster.compile(), [1.0; 3], &[]).priorities()[0].endpoints, first);
     }
 }
+
+#[test]
+fn a_region_that_no_cluster_has_is_reported() {
+    for (fields, count) in [
+        ("failover: [{from: region1, to: mars}]", 1),
+        ("distribute: [{from: '*', to: {mars/a/*: 30, mars/b/*: 30, region2/*: 40}}]", 1),
+        ("enabled: false, failover: [{from: region1, to: mars}]", 0),
+        (DISTRIBUTE, 0),
+    ] {
+        let compiled = mesh(&[&setting(fields)], &[]).compile();
+        let found = compiled.findings.iter().filter(|finding| finding.reason.contains("is in the region"));
+        assert_eq!(found.count(), count, "{fields}");
+    }
+}
