@@ -4,8 +4,10 @@ mod binding;
 mod conflicts;
 pub(super) mod credentials;
 pub mod gateway_api;
+mod host_index;
 pub(super) mod kubernetes_ingress;
 mod proxies;
+mod server_hosts;
 pub(super) mod server_tls;
 
 use isthmus_core::model::{
@@ -14,7 +16,7 @@ use isthmus_core::model::{
     is_default,
 };
 
-pub(super) use self::conflicts::Conflicts;
+pub(super) use self::{conflicts::Conflicts, server_hosts::ServerHosts};
 use self::{credentials::Secrets, server_tls::TlsCompiler};
 use super::{
     attachments::Attachments,
@@ -29,13 +31,18 @@ pub(super) fn compile_settings(sources: &SharedSources<'_>, output: &mut SharedO
 }
 
 /// Attaches a VirtualService or a route of the Gateway API to its Gateways.
-pub(super) fn compile_route(sources: &SharedSources<'_>, located: &Located, output: &mut SharedOutput) {
+pub(super) fn compile_route(
+    sources: &SharedSources<'_>,
+    located: &Located,
+    server_hosts: &ServerHosts,
+    output: &mut SharedOutput,
+) {
     // Delegates and ServiceEntries are not looked up through the reader.
     if !is_read_by_name(&located.object) {
         sources.reader.note(Dependency::Shared);
     }
     match &located.object.body {
-        Body::VirtualService(spec) => binding::compile(sources, located, spec, output),
+        Body::VirtualService(spec) => binding::compile(sources, located, spec, server_hosts, output),
         _ => gateway_api::compile_route(sources, located, output),
     }
 }
@@ -75,7 +82,7 @@ pub(super) fn compile_gateway(
 }
 
 fn has_wildcard_within_word(host: &str) -> bool {
-    let (_, name) = binding::split_host(host, "");
+    let (_, name) = server_hosts::split_host(host, "");
     name.strip_prefix('*').is_some_and(|rest| rest.starts_with(char::is_alphanumeric))
 }
 

@@ -15,7 +15,7 @@ use super::{
     compiled::{self, Resources},
     filters,
     gateway_api::status::{SharedStatuses, StatusMap},
-    ingress::{self, Conflicts, kubernetes_ingress},
+    ingress::{self, Conflicts, ServerHosts, kubernetes_ingress},
     inputs::{dependencies::Dependency, named::ObjectId},
     misplaced,
     script_references::Reference,
@@ -78,6 +78,7 @@ pub(super) struct SharedObjects {
     statuses: StatusMap,
     attachments: Attachments,
     conflicts: Conflicts,
+    server_hosts: ServerHosts,
 }
 
 impl SharedObjects {
@@ -90,6 +91,7 @@ impl SharedObjects {
     ) -> usize {
         let has_new_config = self.mesh_config.as_ref() != Some(sources.mesh_config());
         self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
+        self.server_hosts.update(sources.objects.named(), outdated.named);
         let mut due = self.outdated_units(outdated);
         if self.local_cluster.as_ref() != Some(sources.local_cluster) {
             self.local_cluster = Some(sources.local_cluster.clone());
@@ -153,7 +155,7 @@ impl SharedObjects {
                 sources.reader.note(Dependency::Shared);
                 compile(sources, &mut output);
             }
-            Unit::Route(id) => ingress::compile_route(sources, named.get(id)?, &mut output),
+            Unit::Route(id) => ingress::compile_route(sources, named.get(id)?, &self.server_hosts, &mut output),
             Unit::Gateway(id) => ingress::compile_gateway(sources, named.get(id)?, &self.attachments, &mut output),
         }
         Some(output)

@@ -15,7 +15,11 @@ use isthmus_core::{
     name::cluster_domain,
 };
 
-use super::{proxies, server_tls};
+use super::{
+    proxies,
+    server_hosts::{ServerHosts, split_host},
+    server_tls,
+};
 use crate::{
     compile::{
         attachments::Attachment,
@@ -77,6 +81,7 @@ pub(super) fn compile(
     sources: &SharedSources<'_>,
     located: &Located,
     spec: &VirtualServiceSpec,
+    server_hosts: &ServerHosts,
     output: &mut SharedOutput,
 ) {
     let names = spec.gateways.iter().map(|name| gateway_name(name, located.namespace()));
@@ -92,7 +97,7 @@ pub(super) fn compile(
         let routes = virtual_service::routes(located, sources.objects, &name, &mut output.findings);
         let (http, streams) = sources.resolve(&routes, Some(caller), &mut output.findings);
         let bound = Bound { located, hosts: hosts_of(located), http, streams };
-        match bound.attach(gateway, gateway_spec) {
+        match bound.attach(gateway, gateway_spec, server_hosts) {
             Ok(attachment) => output.attachments.push(attachment),
             Err(reason) => {
                 let finding = located.finding(Kind::Invalid, field, format!("Gateway {name} {reason}"));
@@ -118,7 +123,12 @@ struct Bound<'a> {
 }
 
 impl Bound<'_> {
-    fn attach(&self, gateway: &Located, spec: &GatewaySpec) -> Result<Attachment, &'static str> {
+    fn attach(
+        &self,
+        gateway: &Located,
+        spec: &GatewaySpec,
+        server_hosts: &ServerHosts,
+    ) -> Result<Attachment, &'static str> {
         let namespace = gateway.namespace();
         if !SHARED_NAMESPACES.iter().chain([&namespace]).any(|to| is_exported(&self.located.object, Some(to))) {
             return Err(NOT_EXPORTED);
@@ -127,14 +137,9 @@ impl Bound<'_> {
         let mut streams = vec![];
         let mut has_host = false;
         let mut bytes = 0;
-        for (index, server) in spec.servers.iter().enumerate() {
-            let exposed = server.hosts.iter().map(|host| split_host(host, namespace));
-            let allowed = exposed.filter(|(from, _)| ["*", self.located.namespace()].contains(from));
-            let hosts = common_hosts(allowed.map(|(_, host)| host), &self.hosts);
-            if hosts.is_empty()
-                || server.unsupported().is_some()
-                || server.tls_in_use().is_some_and(server_tls::is_left_out)
-            {
+        for (index, hosts) in server_hosts.exposed(&ObjectId::of(gateway), self.located.namespace(), &self.hosts) {
+            let Some(server) = spec.servers.get(index) else { continue };
+            if server.unsupported().is_some() || server.tls_in_use().is_some_and(server_tls::is_left_out) {
                 continue;
             }
             has_host = true;
@@ -203,12 +208,6 @@ fn hosts_of(located: &Located) -> Vec<String> {
         cluster_domain::suffixes().map(move |suffix| format!("{name}.{}{suffix}", located.namespace()))
     });
     spec.hosts.iter().cloned().chain(full).map(|host| host.to_ascii_lowercase()).collect()
-}
-
-/// Splits a host of a server into the namespace that may route it, or `*`, and the name.
-pub(super) fn split_host<'a>(text: &'a str, own_namespace: &'a str) -> (&'a str, &'a str) {
-    let (namespace, host) = text.split_once('/').unwrap_or(("*", text));
-    (if namespace == "." { own_namespace } else { namespace }, host)
 }
 
 /// Returns the more specific one of each two hosts that overlap, in lower case.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::model::ingress::{OwnGateway, OwnGateways, TARGET_PORTS};
 
-use super::{binding::split_host, proxies};
+use super::{proxies, server_hosts::split_host};
 use crate::{
     compile::{
         finding::{Finding, Kind},

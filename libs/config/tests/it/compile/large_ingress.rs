@@ -88,6 +88,29 @@ fn one_more_host_compiles_and_changes_only_what_is_its_own() {
     assert_eq!(with_own_service, 1, "the Service does not concern the Gateway of its namespace");
 }
 
+#[test]
+fn a_virtual_service_gets_its_hosts_from_a_gateway_that_lists_many() {
+    let listed = ["A.test", "./b.test", "shop/c.test", "*.d.test", "*-e.test", "a.other"].join("', '");
+    for (host, expected) in [
+        ("a.test", vec!["a.test"]),
+        ("c.test", vec![]),
+        ("d.test", vec![]),
+        ("x.y.d.test", vec!["x.y.d.test"]),
+        ("*.y.d.test", vec!["*.y.d.test"]),
+        ("x-e.test", vec!["x-e.test"]),
+        ("*.test", vec!["*-e.test", "*.d.test", "a.test", "b.test"]),
+    ] {
+        let mut cluster = cluster(17, |name| vec![virtual_service(name, "edge", "a.other", "/")]);
+        cluster.set_file("own", &virtual_service("own", "edge", host, "/"));
+        let first = cluster.compile_next(Compilation::default());
+        cluster.set_file("edge", &gateway("edge", 80, &listed, None));
+        let next = cluster.compile_next(first);
+        let own = next.compiled.resources.get("ingress/bookinfo/istio/edge/@VirtualService/bookinfo/own");
+        let hosts = own.map(|own| IngressRoutes::of(own).unwrap().virtual_hosts[0].hosts.clone());
+        assert_eq!(hosts.unwrap_or_default(), expected, "{host}");
+    }
+}
+
 /// Returns the name of a file and its new text.
 fn edit() -> impl Strategy<Value = (String, String)> {
     let choices = (0..8, 0..3, select(HOSTS.to_vec()), select(vec!["/", "/a", "/a/b"]), 80..82_u16, 0..4);

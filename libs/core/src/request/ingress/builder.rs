@@ -21,7 +21,7 @@ type Edit = fn(&mut PortBuilder, &ServerOrder, &SourceOrder, &Arc<RouteSource>);
 /// Builds the listeners of an ingress.
 #[derive(Default)]
 pub struct ListenersBuilder {
-    /// The servers of each Gateway, by its key.
+    /// The servers of each Gateway, by its key. They are sorted by `id`.
     gateways: BTreeMap<String, Vec<KnownServer>>,
     /// By key, so the objects of a Gateway follow each other.
     objects: BTreeMap<String, KnownObject>,
@@ -62,6 +62,7 @@ impl ListenersBuilder {
             }
             servers.push(KnownServer { id: server.id, address, protocol, order, sources: own_sources(server) });
         }
+        servers.sort_by_key(|server| server.id);
         self.edit_all_routes(&key, &servers, PortBuilder::add_routes);
         self.gateways.insert(key, servers);
     }
@@ -159,7 +160,8 @@ impl ListenersBuilder {
 impl KnownObject {
     fn edit(&self, servers: &[KnownServer], ports: &mut Ports, edit: Edit) {
         for (index, (id, source)) in self.sources.iter().enumerate() {
-            if let Some(server) = servers.iter().find(|server| server.id == *id)
+            let position = servers.partition_point(|server| server.id < *id);
+            if let Some(server) = servers.get(position).filter(|server| server.id == *id)
                 && let Some(port) = ports.get_mut(&(server.address, server.protocol))
             {
                 edit(port, &server.order, &(Arc::clone(&self.precedence), index), source);
