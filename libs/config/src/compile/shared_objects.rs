@@ -1,4 +1,4 @@
-//! Runs the compilers of objects that are not for one service. Each Gateway and each route is compiled by itself, and the
+//! Runs the compilers of objects that are not for one service. Each Gateway, route and Ingress is compiled by itself. The
 //! other kinds have one compiler for all their objects. Such a unit runs again when something changes that it has read.
 
 use std::{
@@ -15,7 +15,10 @@ use super::{
     compiled::{self, Resources},
     filters,
     gateway_api::status::{SharedStatuses, StatusMap},
-    ingress::{self, Conflicts, ServerHosts, kubernetes_ingress},
+    ingress::{
+        self, Conflicts, ServerHosts,
+        kubernetes_ingress::{self, IngressIndex},
+    },
     inputs::{dependencies::Dependency, named::ObjectId},
     misplaced,
     script_references::Reference,
@@ -23,10 +26,9 @@ use super::{
     sidecar, unused_delegates,
 };
 
-const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 9] = [
+const COMPILERS: [fn(&SharedSources<'_>, &mut SharedOutput); 8] = [
     ingress::compile_settings,
     misplaced::gateway_selectors::report_selectors,
-    kubernetes_ingress::compile,
     sidecar::compile,
     client_secrets::compile,
     filters::compile,
@@ -43,12 +45,17 @@ enum Unit {
     Route(ObjectId),
     /// A Gateway, a GatewayClass or a BackendTLSPolicy.
     Gateway(ObjectId),
+    /// One of many Ingresses. `None` stands for all Ingresses while there are few.
+    Ingress(Option<ObjectId>),
 }
 
 impl Unit {
     fn of(id: &ObjectId) -> Option<Self> {
         if id.kind == "VirtualService" || id.kind.ends_with("Route") {
             return Some(Self::Route(id.clone()));
+        }
+        if id.kind == "Ingress" {
+            return Some(Self::Ingress(Some(id.clone())));
         }
         (id.kind.starts_with("Gateway") || id.kind == "BackendTLSPolicy").then(|| Self::Gateway(id.clone()))
     }
@@ -79,6 +86,7 @@ pub(super) struct SharedObjects {
     attachments: Attachments,
     conflicts: Conflicts,
     server_hosts: ServerHosts,
+    ingresses: IngressIndex,
 }
 
 impl SharedObjects {
@@ -93,9 +101,13 @@ impl SharedObjects {
         self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
         self.server_hosts.update(sources.objects.named(), outdated.named);
         let mut due = self.outdated_units(outdated);
+        for dependency in self.ingresses.update(sources.objects, outdated.named) {
+            due.extend(self.readers_of(dependency).cloned());
+        }
         if self.local_cluster.as_ref() != Some(sources.local_cluster) {
             self.local_cluster = Some(sources.local_cluster.clone());
             due.extend((0..COMPILERS.len()).map(Unit::Compiler));
+            due.insert(Unit::Ingress(None));
         }
         if has_new_config {
             self.mesh_config = Some(sources.mesh_config().clone());
@@ -157,6 +169,8 @@ impl SharedObjects {
             }
             Unit::Route(id) => ingress::compile_route(sources, named.get(id)?, &self.server_hosts, &mut output),
             Unit::Gateway(id) => ingress::compile_gateway(sources, named.get(id)?, &self.attachments, &mut output),
+            Unit::Ingress(Some(id)) if named.get(id).is_none() => return None,
+            Unit::Ingress(id) => kubernetes_ingress::compile(sources, &self.ingresses, id.as_ref(), &mut output),
         }
         Some(output)
     }

@@ -1,9 +1,14 @@
-//! Compiles the Ingresses of the mesh's classes for its ingress. They become one resource, because the paths of a host
-//! are ordered across all of them.
+//! Compiles the Ingresses of the mesh's classes for its ingress. A few Ingresses share one resource. Among many, each
+//! Ingress is a Gateway of its own, so that its change leaves the other hosts alone.
+//!
+//! The paths of a host are ordered across all Ingresses. So the oldest Ingress of a host serves all its paths on port 80,
+//! and the oldest Ingress with a certificate for the host serves them on port 443.
 
 mod hosts;
+mod index;
+mod rules;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use isthmus_core::{
     model::{
@@ -13,51 +18,66 @@ use isthmus_core::{
     name::SYSTEM_NAMESPACE,
 };
 
-use self::hosts::{ANY_HOST, Hosts};
+pub(crate) use self::index::IngressIndex;
+use self::{
+    hosts::{Hosts, report_faults},
+    rules::{default_hosts, host_of, server_names},
+};
 use super::{credentials::Secrets, proxies, server_tls::TlsCompiler};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::located::Located,
-        routing::precedence::precedence,
+        inputs::{dependencies::Reader, located::Located, named::ObjectId},
         shared_sources::{SharedOutput, SharedSources},
     },
     resource::{
-        Body,
-        ingress::{Class, IngressSpec, IngressTls},
+        ingress::IngressTls,
         istio::gateway::{ServerTlsSettings, TlsMode},
     },
 };
 
-/// The name of the resource. No Gateway has a capital letter.
+/// The name of the joined resource, with which the other names begin. No Gateway has a capital letter.
 const NAME: &str = "Ingress";
 /// The prefixes of annotations by which other controllers restrict or change requests.
 const FOREIGN_ANNOTATIONS: [&str; 3] = ["nginx.ingress.kubernetes.io/", "nginx.org/", "ingress.kubernetes.io/"];
 
-type Entry<'a> = (&'a Located, &'a IngressSpec);
-
-pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
-    let ingresses = of_mesh(sources);
-    if ingresses.is_empty() {
+/// Compiles the resource of one Ingress, or the joined resource if there is no `id`.
+pub(crate) fn compile(
+    sources: &SharedSources<'_>,
+    index: &IngressIndex,
+    id: Option<&ObjectId>,
+    output: &mut SharedOutput,
+) {
+    let reader = &sources.reader;
+    let members = index.members(reader, id);
+    if members.is_empty() {
         return;
     }
-    output.findings.extend(ingresses.iter().flat_map(|(located, _)| foreign_annotations(located)));
-    let mut hosts = Hosts::new(sources, &ingresses, &mut output.findings);
-    let all = hosts.all();
-    let names = all.iter().flat_map(|host| host.hosts.clone()).collect();
-    let mut servers = vec![Server { port: 80, hosts: names, routes: ServerRoutes::Http(all), ..Server::default() }];
-    let mut https = HttpsServers { secrets: Secrets::new(sources), owners: BTreeMap::new() };
-    for (located, spec) in ingresses {
-        for entry in spec.tls.iter().enumerate() {
-            servers.extend(https.server(located, entry, &mut hosts, output));
+    let mut owned = BTreeSet::<String>::new();
+    let mut https = Vec::<HttpsServer<'_>>::new();
+    for member in members {
+        let Some((located, spec)) = member.read(reader) else { continue };
+        output.findings.extend(foreign_annotations(located));
+        report_faults(sources, located, spec, &mut output.findings);
+        let named = spec.rules.iter().map(host_of).chain(default_hosts(spec));
+        owned.extend(named.filter(|host| index.owner(reader, host) == Some(member)));
+        for (position, entry) in spec.tls.iter().enumerate() {
+            https.extend(TlsItem { located, position, entry }.claim(reader, index, &mut output.findings));
         }
     }
+    let needed = https.iter().flat_map(|server| &server.hosts).chain(&owned).cloned().collect();
+    let mut hosts = Hosts::new(sources, &index.parts(reader, needed), &owned, &mut output.findings);
+    let plain = hosts.virtual_hosts(&owned);
+    let names = plain.iter().flat_map(|host| host.hosts.clone()).collect();
+    let mut servers = vec![Server { port: 80, hosts: names, routes: ServerRoutes::Http(plain), ..Server::default() }];
+    let secrets = Secrets::new(sources);
+    servers.extend(https.into_iter().filter_map(|server| server.compile(&secrets, &mut hosts, output)));
     let mut selector = sources.own_gateways().ingress.labels.clone();
     selector.retain(|label, _| label == "istio");
     let services = proxies::target_ports(sources, SYSTEM_NAMESPACE, &selector, &[80, 443], |_, _| ());
     output.resources.push(Resource::Ingress(Box::new(Ingress {
         namespace: SYSTEM_NAMESPACE.into(),
-        name: NAME.into(),
+        name: id.map_or_else(|| NAME.to_owned(), |id| format!("{NAME}.{}.{}", id.namespace, id.name)),
         // Whoever may edit a namespace may write Ingresses, so every Gateway comes first.
         created_ms: u64::MAX,
         selector,
@@ -65,22 +85,6 @@ pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
         services,
         ..Ingress::default()
     })));
-}
-
-/// Returns the Ingresses that the mesh serves, the oldest first.
-fn of_mesh<'a>(sources: &SharedSources<'a>) -> Vec<Entry<'a>> {
-    let (mut controllers, mut ingresses) = (BTreeMap::new(), vec![]);
-    for located in sources.objects.shared() {
-        match &located.object.body {
-            Body::IngressClass(spec) => drop(controllers.insert(&*located.object.metadata.name, &*spec.controller)),
-            Body::Ingress(spec) => ingresses.push((located, &**spec)),
-            _ => {}
-        }
-    }
-    let is_of_mesh = |class: Class| class.is_of_mesh(|name| controllers.get(name).copied());
-    ingresses.retain(|(located, spec)| Class::of(&located.object.metadata, spec).is_some_and(is_of_mesh));
-    ingresses.sort_by_key(|(located, _)| precedence(located));
-    ingresses
 }
 
 fn foreign_annotations(located: &Located) -> impl Iterator<Item = Finding> {
@@ -91,56 +95,72 @@ fn foreign_annotations(located: &Located) -> impl Iterator<Item = Finding> {
     })
 }
 
-/// Makes the servers of port 443.
-struct HttpsServers<'a> {
-    secrets: Secrets<'a>,
-    /// The Ingress and the Secret that each server name has.
-    owners: BTreeMap<String, (&'a Located, &'a str)>,
+/// An item of `tls`.
+struct TlsItem<'a> {
+    located: &'a Located,
+    position: usize,
+    entry: &'a IngressTls,
 }
 
-impl<'a> HttpsServers<'a> {
-    /// Returns the server for an item of `tls`, unless earlier ones have all its names.
-    fn server(
-        &mut self,
-        located: &'a Located,
-        (index, entry): (usize, &'a IngressTls),
-        hosts: &mut Hosts,
-        output: &mut SharedOutput,
-    ) -> Option<Server> {
-        let mut report = |kind, field: &str, reason: String| {
-            output.findings.push(located.finding(kind, format!("spec.tls[{index}].{field}"), reason));
-        };
-        if entry.secret_name.is_empty() {
+impl<'a> TlsItem<'a> {
+    /// Returns a server for the names that no earlier item has, and reports the names that have another Secret there.
+    fn claim(self, reader: &Reader<'_>, index: &IngressIndex, findings: &mut Vec<Finding>) -> Option<HttpsServer<'a>> {
+        if self.entry.secret_name.is_empty() {
             let reason = "the ingress has no default certificate, so these hosts get no HTTPS; name a Secret";
-            report(Kind::Unsupported, "secretName", reason.into());
+            findings.push(self.finding(Kind::Unsupported, "secretName", reason.into()));
             return None;
         }
-        let names = self.claim(located, entry, |reason| report(Kind::TakesPrecedence, "hosts", reason));
-        let routes = hosts.for_names(&names).map_err(|reason| report(Kind::Invalid, "hosts", reason.into())).ok();
-        let routes = ServerRoutes::Http(routes.filter(|_| !names.is_empty())?);
-        let (secrets, namespace, accounts) = (&self.secrets, located.namespace(), &[INGRESS_ACCOUNT]);
-        let mut compiler = TlsCompiler { secrets, namespace, accounts, credentials: vec![], problems: vec![] };
-        let credential_name = entry.secret_name.clone();
-        let tls =
-            compiler.compile(&ServerTlsSettings { mode: TlsMode::Simple, credential_name, ..Default::default() })?;
-        compiler.problems.into_iter().for_each(|(kind, _, reason)| report(kind, "secretName", reason));
-        output.resources.extend(compiler.credentials.into_iter().map(|one| Resource::Credential(one.into())));
-        Some(Server { port: 443, hosts: names, tls, routes, ..Server::default() })
+        let own_id = ObjectId::of(self.located);
+        let mut names = vec![];
+        for name in server_names(self.entry) {
+            let Some((owner, position)) = index.certificate(reader, &name) else { continue };
+            if owner.id == own_id && position == self.position {
+                names.push(name);
+                continue;
+            }
+            let Some((first, spec)) = owner.read(reader) else { continue };
+            let secret = spec.tls.get(position).map(|entry| &entry.secret_name);
+            if first.namespace() != self.located.namespace() || secret != Some(&self.entry.secret_name) {
+                let reason = format!("{} has the certificate of {name} already; keep it in one", first.describe());
+                findings.push(self.finding(Kind::TakesPrecedence, "hosts", reason));
+            }
+        }
+        let hosts = index.hosts_for(reader, &names);
+        (!names.is_empty()).then_some(HttpsServer { item: self, names, hosts })
     }
 
-    /// Returns the names of an item that no earlier one has, and reports those that have another Secret there.
-    fn claim(&mut self, located: &'a Located, entry: &'a IngressTls, mut report: impl FnMut(String)) -> Vec<String> {
-        let any = entry.hosts.is_empty().then(|| ANY_HOST.to_owned());
-        let mut names: Vec<_> = entry.hosts.iter().map(|host| host.to_ascii_lowercase()).chain(any).collect();
-        names.retain(|name| {
-            let Some((first, secret)) = self.owners.get(name) else {
-                return self.owners.insert(name.clone(), (located, &entry.secret_name)).is_none();
-            };
-            if (first.namespace(), *secret) != (located.namespace(), &entry.secret_name) {
-                report(format!("{} has the certificate of {name} already; keep it in one", first.describe()));
+    fn finding(&self, kind: Kind, field: &str, reason: String) -> Finding {
+        self.located.finding(kind, format!("spec.tls[{}].{field}", self.position), reason)
+    }
+}
+
+/// A server of port 443 that has no routes and no certificate yet.
+struct HttpsServer<'a> {
+    item: TlsItem<'a>,
+    names: Vec<String>,
+    /// The hosts whose routes it needs.
+    hosts: BTreeSet<String>,
+}
+
+impl HttpsServer<'_> {
+    fn compile(self, secrets: &Secrets<'_>, hosts: &mut Hosts, output: &mut SharedOutput) -> Option<Server> {
+        let routes = match hosts.for_https(&self.hosts) {
+            Ok(virtual_hosts) => ServerRoutes::Http(virtual_hosts),
+            Err(reason) => {
+                output.findings.push(self.item.finding(Kind::Invalid, "hosts", reason.into()));
+                return None;
             }
-            false
-        });
-        names
+        };
+        let namespace = self.item.located.namespace();
+        let accounts = &[INGRESS_ACCOUNT];
+        let mut compiler = TlsCompiler { secrets, namespace, accounts, credentials: vec![], problems: vec![] };
+        let credential_name = self.item.entry.secret_name.clone();
+        let tls =
+            compiler.compile(&ServerTlsSettings { mode: TlsMode::Simple, credential_name, ..Default::default() })?;
+        for (kind, _, reason) in compiler.problems {
+            output.findings.push(self.item.finding(kind, "secretName", reason));
+        }
+        output.resources.extend(compiler.credentials.into_iter().map(|one| Resource::Credential(one.into())));
+        Some(Server { port: 443, hosts: self.names, tls, routes, ..Server::default() })
     }
 }

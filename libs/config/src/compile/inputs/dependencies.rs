@@ -30,6 +30,14 @@ pub(crate) enum Dependency {
     Workloads(Arc<str>),
     /// The Gateways whose routes lead to a service.
     Callers(ServiceName),
+    /// Which classes of Ingresses the mesh serves, and whether these Ingresses share one resource.
+    IngressGrouping,
+    /// All Ingresses that the mesh serves.
+    Ingresses,
+    /// The Ingresses that name a host.
+    IngressesOf(String),
+    /// The Ingresses that name any host under a wildcard.
+    IngressesUnder(String),
 }
 
 /// Looks up objects, and notes each look-up.

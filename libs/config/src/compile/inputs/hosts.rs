@@ -103,7 +103,7 @@ pub(crate) fn is_shared(object: &Object) -> bool {
 /// Returns true for the shared objects of which an ingress may have one for each host. No compiler goes through them all.
 pub(crate) fn is_read_by_name(object: &Object) -> bool {
     match &object.body {
-        Body::Gateway(_) | Body::Secret(_) => true,
+        Body::Gateway(_) | Body::Ingress(_) | Body::Secret(_) => true,
         Body::VirtualService(spec) => {
             wildcard_suffixes(object).next().is_none() && !spec.is_delegate() && spec.delegates().next().is_none()
         }

@@ -8,13 +8,14 @@ use isthmus_core::{
         Resource,
         ingress::{Ingress, IngressRoutes},
     },
-    request::ingress::{Listener, ListenersBuilder, listeners},
+    request::ingress::{Address, Listener, ListenersBuilder, listeners},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use crate::compile::support::{Cluster, DETAILS, yaml};
 
 const HOSTS: [&str; 3] = ["a.test", "b.test", "*.test"];
+const BACKEND: &str = "{service: {name: details, port: {number: 9080}}}";
 
 fn gateway(name: &str, port: u16, host: &str, secret: Option<&str>) -> String {
     let protocol = if secret.is_some() { "HTTPS" } else { "HTTP" };
@@ -47,6 +48,13 @@ fn http_route(name: &str, host: &str, path: &str) -> String {
     let rule = format!("{{matches: [{{path: {{value: {path}}}}}], backendRefs: [{{name: details, port: 9080}}]}}");
     let spec = format!("spec: {{parentRefs: [{{name: api}}], hostnames: ['{host}'], rules: [{rule}]}}");
     yaml(&format!("HTTPRoute bookinfo/{name}"), "", &spec)
+}
+
+/// Returns an Ingress of the class `isthmus`. `fields` are further fields of its `spec`.
+fn ingress(name: &str, host: &str, path: &str, fields: &str) -> String {
+    let rule = format!("{{host: '{host}', http: {{paths: [{{path: {path}, pathType: Prefix, backend: {BACKEND}}}]}}}}");
+    let spec = format!("spec: {{ingressClassName: isthmus, rules: [{rule}], {fields}}}");
+    yaml(&format!("Ingress bookinfo/{name}"), "", &spec)
 }
 
 /// Returns a cluster with the Gateways `edge` and `api`, and with the objects of some sites.
@@ -86,6 +94,15 @@ fn one_more_host_compiles_and_changes_only_what_is_its_own() {
         vec![yaml(&format!("Service bookinfo/{name}"), "", &spec), route]
     });
     assert_eq!(with_own_service, 1, "the Service does not concern the Gateway of its namespace");
+}
+
+#[test]
+fn one_more_ingress_changes_only_its_own_resource_and_its_certificate() {
+    let cost = cost_of_one_more(|name| {
+        let host = format!("{name}.test");
+        vec![secret(name), ingress(name, &host, "/", &format!("tls: [{{hosts: [{host}], secretName: {name}}}]"))]
+    });
+    assert_eq!(cost, (1, 2));
 }
 
 #[test]
@@ -130,6 +147,27 @@ fn edit() -> impl Strategy<Value = (String, String)> {
     })
 }
 
+/// Returns the name of a file and its new text, for Ingresses that share hosts and certificates.
+fn ingress_edit() -> impl Strategy<Value = (String, String)> {
+    let choices = (0..8, 0..4, select(HOSTS.to_vec()), select(HOSTS.to_vec()), select(vec!["/", "/a"]), 0..4);
+    choices.prop_map(|(kind, number, host, tls_host, path, keeps)| {
+        let name = format!("object-{number}");
+        let fields = match kind {
+            2 => String::new(),
+            3 => format!("defaultBackend: {BACKEND}"),
+            4 => "tls: [{secretName: key}]".to_owned(),
+            _ => format!("tls: [{{hosts: ['{tls_host}'], secretName: key-{kind}}}]"),
+        };
+        let controller = if number == 0 { "other" } else { "isthmus.dev/ingress-controller" };
+        let (file, text) = match kind {
+            0 => ("class", yaml("IngressClass default/isthmus", "", &format!("spec: {{controller: {controller}}}"))),
+            1 => ("key", secret("key")),
+            _ => (name.as_str(), ingress(&name, host, path, &fields)),
+        };
+        (file.to_owned(), if keeps == 0 { String::new() } else { text })
+    })
+}
+
 /// Applies the changed resources, as a proxy does.
 fn follow(builder: &mut ListenersBuilder, old: &Resources, new: &Resources) {
     for (key, resource) in new.changes_since(old, Arc::ptr_eq) {
@@ -162,11 +200,17 @@ fn joined(resources: &Resources) -> Vec<Ingress> {
 fn describe(listener: &Listener) -> Vec<String> {
     let mut lines = vec![format!("{:?} {}", listener.protocol, listener.port)];
     for host in ["a.test", "b.test", "c.test"] {
+        lines.push(format!("{host} {:?}", listener.server(host).map(|(_, server)| &server.tls)));
         for found in listener.routes(None, host).unwrap() {
             lines.extend(found.table.routes().iter().map(|route| format!("{host} {}", route.origin)));
         }
     }
     lines
+}
+
+fn describe_joined(resources: &Resources) -> BTreeMap<Address, Vec<String>> {
+    let whole = listeners(joined(resources).iter().collect(), |_, port| port);
+    whole.iter().map(|(at, one)| (*at, describe(one))).collect()
 }
 
 proptest! {
@@ -186,9 +230,25 @@ proptest! {
             prop_assert_eq!(&compilation.compiled, &cluster.compile());
             follow(&mut builder, &old, &compilation.compiled.resources);
             let followed: BTreeMap<_, _> = builder.build().iter().map(|(at, one)| (*at, describe(one))).collect();
-            let whole = listeners(joined(&compilation.compiled.resources).iter().collect(), |_, port| port);
-            let expected: BTreeMap<_, _> = whole.iter().map(|(at, one)| (*at, describe(one))).collect();
-            prop_assert_eq!(followed, expected);
+            prop_assert_eq!(followed, describe_joined(&compilation.compiled.resources));
+        }
+    }
+
+    #[test]
+    fn ingresses_among_many_are_served_and_reported_as_among_few(edits in vec(ingress_edit(), 1..24)) {
+        let site = |name: &str| vec![ingress(name, &format!("{name}.other"), "/", "")];
+        let mut few = cluster(1, site);
+        // Two more Ingresses give each Ingress a resource of its own.
+        let mut many = cluster(15, site);
+        let mut compilation = Compilation::default();
+        for (file, text) in edits {
+            few.set_file(&file, &text);
+            many.set_file(&file, &text);
+            compilation = many.compile_next(compilation);
+            prop_assert_eq!(&compilation.compiled, &many.compile());
+            let expected = few.compile();
+            prop_assert_eq!(describe_joined(&compilation.compiled.resources), describe_joined(&expected.resources));
+            prop_assert_eq!(&compilation.compiled.findings, &expected.findings);
         }
     }
 }

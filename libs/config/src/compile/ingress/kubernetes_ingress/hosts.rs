@@ -1,4 +1,4 @@
-//! The routes of all Ingresses by host: exact paths first, then the longest prefix, then the oldest Ingress.
+//! The routes of Ingresses by host: exact paths first, then the longest prefix, then the oldest Ingress.
 
 use std::{
     cmp::Reverse,
@@ -11,6 +11,10 @@ use isthmus_core::{
     name::ServiceName,
 };
 
+use super::{
+    index::{Parts, Served},
+    rules::{host_of, uri},
+};
 use crate::{
     compile::{
         finding::{Finding, Kind},
@@ -18,16 +22,15 @@ use crate::{
         shared_sources::SharedSources,
     },
     resource::{
-        ingress::{Backend, IngressSpec, Path},
+        ingress::{Backend, IngressSpec},
         kubernetes::TargetPort,
     },
 };
 
-/// The host of rules that name none.
-pub(super) const ANY_HOST: &str = "*";
-/// The most bytes of routes in all servers. A proxy reads messages of up to 16 MiB.
+/// The most bytes of routes in all servers of a resource. A proxy reads messages of up to 16 MiB.
 const MAX_BYTES: usize = 12 << 20;
-const TOO_LARGE: &str = "the routes of all Ingresses have reached the limit of 12 MiB; move some to a Gateway";
+const TOO_LARGE: &str =
+    "the routes of the Ingresses that are sent together have reached the limit of 12 MiB; move some to a Gateway";
 
 /// A route with the Ingress that has it.
 type Owned<'a> = (HttpRoute, &'a Located);
@@ -40,53 +43,52 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    /// `ingresses` are in the order of precedence.
+    /// Conflicts are reported for the `owned` hosts. Other hosts have their conflicts reported by their own resource.
     pub(super) fn new(
         sources: &SharedSources<'_>,
-        ingresses: &[(&Located, &IngressSpec)],
+        ingresses: &BTreeMap<&Served, Parts>,
+        owned: &BTreeSet<String>,
         findings: &mut Vec<Finding>,
     ) -> Self {
-        let (mut by_host, mut bytes) = (BTreeMap::<String, Vec<Owned<'_>>>::new(), 0);
-        for (located, spec) in ingresses {
-            let routes = Compiler { sources, located, findings }.routes(spec);
+        let mut by_host = BTreeMap::<String, Vec<Owned<'_>>>::new();
+        let mut bytes = 0;
+        for (served, parts) in ingresses {
+            let Some((located, spec)) = served.read(&sources.reader) else { continue };
+            // `report_faults` has these findings.
+            let routes = Compiler { sources, located, findings: &mut vec![] }.routes(spec, parts);
             let size: usize = routes.iter().map(|(host, route)| 2 * host.len() + json_size(route)).sum();
             // The other half is for the servers with TLS.
             if bytes + size > MAX_BYTES / 2 {
-                findings.push(located.finding(Kind::FullyInvalid, "spec.rules", TOO_LARGE.into()));
+                findings.push(located.finding(Kind::Invalid, "spec.rules", TOO_LARGE.into()));
                 continue;
             }
             bytes += size;
             routes.into_iter().for_each(|(host, route)| by_host.entry(host).or_default().push((route, located)));
         }
         let in_order = |(host, routes): (String, Vec<Owned<'_>>)| {
-            let routes = in_order(&host, routes, findings);
+            let mut conflicts = vec![];
+            let routes = in_order(&host, routes, &mut conflicts);
+            if owned.contains(&host) {
+                findings.extend(conflicts);
+            }
             let size = json_size(&routes);
             (host, (routes, size))
         };
         Self { routes: by_host.into_iter().map(in_order).collect(), bytes }
     }
 
-    pub(super) fn all(&self) -> Vec<VirtualHost> {
-        self.routes.keys().filter_map(|host| self.virtual_host(host)).collect()
+    pub(super) fn virtual_hosts(&self, hosts: &BTreeSet<String>) -> Vec<VirtualHost> {
+        hosts.iter().filter_map(|host| self.virtual_host(host)).collect()
     }
 
-    /// Returns the hosts that a server for these names needs: those under a name, and the nearest one above it.
-    pub(super) fn for_names(&mut self, names: &[String]) -> Result<Vec<VirtualHost>, &'static str> {
-        let mut hosts = BTreeSet::new();
-        for name in names {
-            let wildcards = name.match_indices('.').filter_map(|(dot, _)| Some(format!("*{}", name.get(dot..)?)));
-            let mut above = [name.clone()].into_iter().chain(wildcards).chain([ANY_HOST.to_owned()]);
-            hosts.extend(above.find(|host| self.routes.contains_key(host)));
-            if let Some(domain) = name.strip_prefix('*') {
-                hosts.extend(self.routes.keys().filter(|host| host.ends_with(domain)).cloned());
-            }
-        }
+    /// Returns the routes of some hosts for a server with TLS, if the resource has room for another copy.
+    pub(super) fn for_https(&mut self, hosts: &BTreeSet<String>) -> Result<Vec<VirtualHost>, &'static str> {
         let size: usize = hosts.iter().filter_map(|host| self.routes.get(host)).map(|(_, size)| size).sum();
         if self.bytes + size > MAX_BYTES {
             return Err(TOO_LARGE);
         }
         self.bytes += size;
-        Ok(hosts.iter().filter_map(|host| self.virtual_host(host)).collect())
+        Ok(self.virtual_hosts(hosts))
     }
 
     fn virtual_host(&self, host: &str) -> Option<VirtualHost> {
@@ -117,6 +119,17 @@ fn in_order(host: &str, mut routes: Vec<Owned<'_>>, findings: &mut Vec<Finding>)
     routes.into_iter().map(|(route, _)| route).collect()
 }
 
+/// Reports the faults in the paths and backends of one Ingress, whichever resources have its routes.
+pub(super) fn report_faults(
+    sources: &SharedSources<'_>,
+    located: &Located,
+    spec: &IngressSpec,
+    findings: &mut Vec<Finding>,
+) {
+    let all = Parts { rules: (0..spec.rules.len()).collect(), default_hosts: vec![] };
+    Compiler { sources, located, findings }.routes(spec, &all);
+}
+
 /// Compiles the routes of one Ingress.
 struct Compiler<'a, 'b> {
     sources: &'a SharedSources<'b>,
@@ -126,43 +139,28 @@ struct Compiler<'a, 'b> {
 
 impl Compiler<'_, '_> {
     /// Returns each route with its host.
-    fn routes(&mut self, spec: &IngressSpec) -> Vec<(String, HttpRoute)> {
-        let (mut routes, mut hosts) = (vec![], BTreeSet::from([ANY_HOST.to_owned()]));
-        for (index, rule) in spec.rules.iter().enumerate() {
-            let host = if rule.host.is_empty() { ANY_HOST.into() } else { rule.host.to_ascii_lowercase() };
+    fn routes(&mut self, spec: &IngressSpec, parts: &Parts) -> Vec<(String, HttpRoute)> {
+        let mut routes = vec![];
+        for &index in &parts.rules {
+            let Some(rule) = spec.rules.get(index) else { continue };
+            let host = host_of(rule);
             for (position, path) in rule.http.paths.iter().enumerate() {
                 let field = format!("spec.rules[{index}].http.paths[{position}]");
-                let Some(uri) = self.uri(path, &field) else { continue };
+                let Some(uri) = uri(path) else {
+                    let reason = "the path is left out; write Exact, Prefix or ImplementationSpecific";
+                    self.findings.push(self.located.finding(Kind::Invalid, format!("{field}.pathType"), reason.into()));
+                    continue;
+                };
                 let route = self.route(&path.backend, &field, &format!("{field}.backend"));
                 let matches = vec![HttpMatch { uri: Some(uri), ..HttpMatch::default() }];
                 routes.push((host.clone(), HttpRoute { matches, ..route }));
             }
-            hosts.insert(host);
         }
         for (field, backend) in [("spec.defaultBackend", &spec.default_backend), ("spec.backend", &spec.backend)] {
             let Some(route) = backend.as_ref().map(|backend| self.route(backend, field, field)) else { continue };
-            routes.extend(hosts.iter().map(|host| (host.clone(), route.clone())));
+            routes.extend(parts.default_hosts.iter().map(|host| (host.clone(), route.clone())));
         }
         routes
-    }
-
-    /// `ImplementationSpecific` is as in Istio: an exact path, or a prefix if it ends with `/*` or `.*`.
-    fn uri(&mut self, Path { path, path_type, .. }: &Path, field: &str) -> Option<StringMatch> {
-        let prefix = |path: &str| StringMatch::Prefix(if path.is_empty() { "/" } else { path }.into());
-        Some(match (path_type.as_str(), path.trim_end_matches('/')) {
-            ("Exact", _) => StringMatch::Exact(path.clone()),
-            ("Prefix", "") => prefix(""),
-            ("Prefix", path) => StringMatch::PathPrefix(path.into()),
-            ("ImplementationSpecific" | "", _) => {
-                let open = path.strip_suffix("/*").or(path.strip_suffix(".*")).or(path.is_empty().then_some(""));
-                open.map_or_else(|| StringMatch::Exact(path.clone()), prefix)
-            }
-            _ => {
-                let reason = "the path is left out; write Exact, Prefix or ImplementationSpecific";
-                self.findings.push(self.located.finding(Kind::Invalid, format!("{field}.pathType"), reason.into()));
-                return None;
-            }
-        })
     }
 
     /// Returns a route for all requests. If its backend is missing, they fail, and do not fall through to another path.
