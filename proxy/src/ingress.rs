@@ -140,7 +140,7 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
         return Ok(accepted);
     }
     let (index, server) = port.listener.server(&accepted.server_name).ok_or(RefusalReason::NoServer)?;
-    accepted.streams = server.streams.clone().map(|routes| (server.port, routes));
+    accepted.streams = server.streams_for(&accepted.server_name).map(|routes| (server.port, routes));
     if matches!(server.tls, ServerTls::None | ServerTls::Passthrough) {
         return Ok(accepted);
     }

@@ -1,7 +1,7 @@
 //! The routes that are attached to each Gateway, and the resources in which proxies get them.
 //!
-//! A small Gateway is one resource. In a large Gateway, the HTTP routes of each object are a resource of their own, so a
-//! change of that object leaves the Gateway alone. Routes for connections are one ordered list, and stay in the Gateway.
+//! A small Gateway is one resource. In a large Gateway, the routes of each object are a resource of their own, so a change
+//! of that object leaves the Gateway alone. Only routes for connections without a server name stay in the Gateway.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +26,7 @@ use super::{
 
 /// The most objects at a small Gateway.
 const MAX_JOINED_OBJECTS: usize = 16;
-/// The most bytes of HTTP routes at a small Gateway.
+/// The most bytes of HTTP and TLS routes at a small Gateway.
 const MAX_JOINED_BYTES: usize = 256 << 10;
 
 /// What one object adds to one Gateway.
@@ -36,7 +36,7 @@ pub(crate) struct Attachment {
     /// Always [`Resource::IngressRoutes`], so that the feed can share it.
     resource: Arc<Resource>,
     joined_bytes: usize,
-    /// The routes for connections, each with the `id` of its server.
+    /// The routes for connections without a server name, each with the `id` of its server.
     streams: Vec<(u64, StreamRoute)>,
     /// For the statuses of the Gateway API: the servers that accept the object, and the services that it leads to.
     pub(crate) servers: Vec<u64>,
@@ -44,13 +44,13 @@ pub(crate) struct Attachment {
 }
 
 impl Attachment {
-    pub(crate) fn new(gateway: ObjectId, http: IngressRoutes, streams: Vec<(u64, StreamRoute)>) -> Self {
-        let joined_bytes = http.joined_size();
-        let resource = Arc::new(Resource::IngressRoutes(Box::new(http)));
+    pub(crate) fn new(gateway: ObjectId, routes: IngressRoutes, streams: Vec<(u64, StreamRoute)>) -> Self {
+        let joined_bytes = routes.joined_size();
+        let resource = Arc::new(Resource::IngressRoutes(Box::new(routes)));
         Self { gateway, resource, joined_bytes, streams, servers: vec![], services: vec![] }
     }
 
-    fn http(&self) -> Option<&IngressRoutes> {
+    fn routes(&self) -> Option<&IngressRoutes> {
         IngressRoutes::of(&self.resource)
     }
 
@@ -162,14 +162,14 @@ impl Attachments {
         let Some(attached) = self.by_gateway.get(gateway) else { return ingress.with_routes(vec![]) };
         let mut with_streams: Vec<_> =
             attached.with_streams.iter().filter_map(|object| attached.objects.get_key_value(object)).collect();
-        with_streams.sort_by_key(|&(_, attachment)| attachment.http().map(IngressRoutes::precedence));
+        with_streams.sort_by_key(|&(_, attachment)| attachment.routes().map(IngressRoutes::precedence));
         let mut by_server = BTreeMap::<u64, Vec<StreamRoute>>::new();
         let mut bytes = 0;
         for (object, attachment) in with_streams {
             let size = json_size(&attachment.streams);
             if bytes + size > MAX_ROUTE_BYTES {
                 let reason = format!(
-                    "Gateway {}/{} has reached the limit of 14 MiB of routes for TCP and TLS; divide its hosts among several Gateways",
+                    "Gateway {}/{} has reached the limit of 14 MiB of routes for TCP; divide its hosts among several Gateways",
                     gateway.namespace, gateway.name
                 );
                 findings.extend(objects.get(object).map(|located| located.finding(Kind::Invalid, "spec", reason)));
@@ -186,7 +186,7 @@ impl Attachments {
         if attached.is_large() {
             return ingress;
         }
-        ingress.with_routes(attached.objects.values().filter_map(|attachment| attachment.http()).collect())
+        ingress.with_routes(attached.objects.values().filter_map(|attachment| attachment.routes()).collect())
     }
 }
 

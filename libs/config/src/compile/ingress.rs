@@ -12,7 +12,7 @@ pub(super) mod server_tls;
 
 use isthmus_core::model::{
     Resource,
-    ingress::{Ingress, Server, ServerRoutes, ServerTls, Settings},
+    ingress::{Ingress, Server, ServerTls, Settings},
     is_default,
 };
 
@@ -70,14 +70,7 @@ pub(super) fn compile_gateway(
         }),
         ..Ingress::default()
     };
-    let mut ingress =
-        attachments.complete(&ObjectId::of(located), ingress, sources.objects.named(), &mut output.findings);
-    for server in &mut ingress.servers {
-        if let (ServerTls::Passthrough, ServerRoutes::Stream(routes)) = (&server.tls, &server.routes) {
-            // It takes only the names that it has routes for, and leaves the others to further servers of the port.
-            server.hosts = routes.iter().flat_map(|route| &route.matches).flat_map(|it| it.sni_hosts.clone()).collect();
-        }
-    }
+    let ingress = attachments.complete(&ObjectId::of(located), ingress, sources.objects.named(), &mut output.findings);
     output.resources.push(Resource::Ingress(Box::new(ingress)));
 }
 

@@ -37,7 +37,7 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
         (Protocol::Tls, false, _) => explainer.fail("", format!("port {} expects TLS; use https://", call.port)),
         (Protocol::Http, ..) => request(explainer, listener, port, None),
         (.., None) => explainer.fail("", format!("the connection is closed: no server is for {name}")),
-        (.., Some((index, server))) => match &server.streams {
+        (.., Some((index, server))) => match &server.streams_for(name) {
             None => request(explainer, listener, port, Some(index)),
             Some(_) if !is_admitted(explainer, port, false) => {}
             Some(routes) if explainer.try_streams(routes, server.port) => {}

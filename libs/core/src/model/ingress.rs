@@ -40,7 +40,7 @@ pub fn own_labels(account: &str) -> BTreeMap<String, String> {
     [("istio".into(), account.into()), ("app".into(), format!("istio-{account}"))].into()
 }
 
-/// A Gateway with its routes. If it has many HTTP routes, these are in [`IngressRoutes`] instead.
+/// A Gateway with its routes. If it has many, its HTTP and TLS routes are in [`IngressRoutes`] instead.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ingress {
@@ -143,6 +143,14 @@ pub struct Server {
     pub grpc_web: bool,
     /// Its routes.
     pub routes: ServerRoutes,
+}
+
+impl Server {
+    /// Returns true if it takes only the names that it has routes for, and leaves the others to further servers of the port.
+    #[must_use]
+    pub fn takes_names_of_routes(&self, api: Api) -> bool {
+        api == Api::Istio && matches!(self.tls, ServerTls::Passthrough)
+    }
 }
 
 /// The routes of a server, which also say what it reads.

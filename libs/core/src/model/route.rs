@@ -53,6 +53,13 @@ pub struct StreamRoute {
     pub origin: String,
 }
 
+impl StreamRoute {
+    /// Returns the server names of all its conditions.
+    pub fn server_names(&self) -> impl Iterator<Item = &str> {
+        self.matches.iter().flat_map(|rule| &rule.sni_hosts).map(String::as_str)
+    }
+}
+
 /// A destination with its weight.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WeightedDestination {

@@ -4,12 +4,14 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
+//! | `order` | which Gateway and which object comes first |
 //! | `virtual_host` | the routes of one host, merged from several objects |
 //! | `server` | the virtual hosts of one server |
 //! | `port` | keeps the listener of one port up to date |
 //! | `builder` | follows the Gateways and their routes, at the cost of each change |
 
 mod builder;
+mod order;
 mod port;
 pub mod proxy_protocol;
 mod server;

@@ -51,7 +51,7 @@ const TOO_LARGE: &str = "would get more than 14 MiB of routes from this object; 
 
 /// Returns the server at an index of a Gateway, without its routes.
 pub(super) fn server(index: usize, spec: &gateway::Server, tls: ServerTls) -> Server {
-    Server {
+    let mut server = Server {
         id: server_id(index, spec),
         port: spec.port.number,
         bind: spec.bind.parse().ok(),
@@ -60,7 +60,11 @@ pub(super) fn server(index: usize, spec: &gateway::Server, tls: ServerTls) -> Se
         grpc_web: spec.port.protocol == Protocol::GrpcWeb,
         routes: if reads_http(spec) { ServerRoutes::Http(vec![]) } else { ServerRoutes::Stream(vec![]) },
         tls,
+    };
+    if server.takes_names_of_routes(Api::Istio) {
+        server.hosts.clear();
     }
+    server
 }
 
 /// The index alone would give routes to the wrong server of a proxy that has stored only half of a change.
@@ -148,13 +152,19 @@ impl Bound<'_> {
             if reads_http(server) {
                 let routes: Vec<_> = self.http.iter().filter_map(|route| http_on_port(route, port)).collect();
                 if !routes.is_empty() {
-                    let attached = AttachedHost { server: id, hosts, routes, ranks: vec![] };
+                    let attached = AttachedHost { server: id, hosts, routes, ..AttachedHost::default() };
+                    bytes += json_size(&attached);
+                    virtual_hosts.push(attached);
+                }
+            } else if passes_through(server) {
+                for route in self.streams.iter().filter_map(|route| stream_on_port(route, port, Some(hosts.as_slice())))
+                {
+                    let attached = AttachedHost::of_stream(id, route);
                     bytes += json_size(&attached);
                     virtual_hosts.push(attached);
                 }
             } else {
-                let names = passes_through(server).then_some(hosts.as_slice());
-                for route in self.streams.iter().filter_map(|route| stream_on_port(route, port, names)) {
+                for route in self.streams.iter().filter_map(|route| stream_on_port(route, port, None)) {
                     bytes += json_size(&route);
                     streams.push((id, route));
                 }
@@ -167,14 +177,14 @@ impl Bound<'_> {
             return Err(if has_host { NO_ROUTE } else { NO_HOST });
         }
         let (created_ms, name, file) = precedence(self.located);
-        let http = IngressRoutes {
+        let routes = IngressRoutes {
             gateway: Ingress::key_of(Api::Istio, namespace, &gateway.object.metadata.name),
             object: format!("VirtualService/{}", self.located.qualified_name()),
             created_ms,
             tie_breaker: format!("{name} {file}"),
             virtual_hosts,
         };
-        Ok(Attachment::new(ObjectId::of(gateway), http, streams))
+        Ok(Attachment::new(ObjectId::of(gateway), routes, streams))
     }
 }
 

@@ -8,7 +8,10 @@ use isthmus_core::{
         Resource,
         ingress::{Ingress, IngressRoutes},
     },
-    request::ingress::{Address, Listener, ListenersBuilder, listeners},
+    request::{
+        ingress::{Address, Listener, ListenersBuilder, listeners},
+        route::{Connection, Source, find_stream},
+    },
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 
@@ -50,6 +53,26 @@ fn http_route(name: &str, host: &str, path: &str) -> String {
     yaml(&format!("HTTPRoute bookinfo/{name}"), "", &spec)
 }
 
+/// Returns the Gateways `sni` on port 9443 and `api-sni` on port 9444, which pass TLS through for a host.
+fn passthrough_gateways(host: &str) -> String {
+    let istio = gateway("sni", 9443, host, None).replace("HTTP", "TLS").replace("null", "{mode: PASSTHROUGH}");
+    let listener = format!("{{name: tls, port: 9444, protocol: TLS, hostname: '{host}', tls: {{mode: Passthrough}}}}");
+    let spec = format!("spec: {{gatewayClassName: isthmus, listeners: [{listener}]}}");
+    [istio, yaml("ApiGateway bookinfo/api-sni", "", &spec)].join("\n---\n")
+}
+
+fn tls_virtual_service(name: &str, host: &str) -> String {
+    let rule = format!("{{match: [{{sniHosts: ['{host}']}}], route: [{{destination: {{host: details}}}}]}}");
+    let spec = format!("spec: {{hosts: ['{host}'], gateways: [sni], tls: [{rule}]}}");
+    yaml(&format!("VirtualService bookinfo/{name}-tls"), "", &spec)
+}
+
+fn tls_route(name: &str, host: &str) -> String {
+    let rule = "{backendRefs: [{name: details, port: 9080}]}";
+    let spec = format!("spec: {{parentRefs: [{{name: api-sni}}], hostnames: ['{host}'], rules: [{rule}]}}");
+    yaml(&format!("TLSRoute bookinfo/{name}"), "", &spec)
+}
+
 /// Returns an Ingress of the class `isthmus`. `fields` are further fields of its `spec`.
 fn ingress(name: &str, host: &str, path: &str, fields: &str) -> String {
     let rule = format!("{{host: '{host}', http: {{paths: [{{path: {path}, pathType: Prefix, backend: {BACKEND}}}]}}}}");
@@ -57,11 +80,12 @@ fn ingress(name: &str, host: &str, path: &str, fields: &str) -> String {
     yaml(&format!("Ingress bookinfo/{name}"), "", &spec)
 }
 
-/// Returns a cluster with the Gateways `edge` and `api`, and with the objects of some sites.
+/// Returns a cluster with the Gateways `edge`, `api`, `sni` and `api-sni`, and with the objects of some sites.
 fn cluster(sites: usize, site: impl Fn(&str) -> Vec<String>) -> Cluster {
     let mut cluster = Cluster::new("east", &[DETAILS], &["a"]);
     cluster.set_file("edge", &gateway("edge", 80, "*", None));
     cluster.set_file("api", &api_gateway(81));
+    cluster.set_file("sni", &passthrough_gateways("*.test"));
     let objects: Vec<_> = (0..sites).flat_map(|number| site(&format!("site-{number}"))).collect();
     cluster.set_file("sites", &objects.join("\n---\n"));
     cluster
@@ -94,6 +118,13 @@ fn one_more_host_compiles_and_changes_only_what_is_its_own() {
         vec![yaml(&format!("Service bookinfo/{name}"), "", &spec), route]
     });
     assert_eq!(with_own_service, 1, "the Service does not concern the Gateway of its namespace");
+}
+
+#[test]
+fn one_more_server_name_leaves_its_gateway_alone() {
+    assert_eq!(cost_of_one_more(|name| vec![tls_virtual_service(name, &format!("{name}.test"))]), (1, 1));
+    let with_status_of_gateway = cost_of_one_more(|name| vec![tls_route(name, &format!("{name}.test"))]);
+    assert_eq!(with_status_of_gateway, (2, 1));
 }
 
 #[test]
@@ -130,7 +161,7 @@ fn a_virtual_service_gets_its_hosts_from_a_gateway_that_lists_many() {
 
 /// Returns the name of a file and its new text.
 fn edit() -> impl Strategy<Value = (String, String)> {
-    let choices = (0..8, 0..3, select(HOSTS.to_vec()), select(vec!["/", "/a", "/a/b"]), 80..82_u16, 0..4);
+    let choices = (0..11, 0..3, select(HOSTS.to_vec()), select(vec!["/", "/a", "/a/b"]), 80..82_u16, 0..4);
     choices.prop_map(|(kind, number, host, path, port, keeps)| {
         let name = format!("object-{kind}-{number}");
         let (file, text) = match kind {
@@ -141,6 +172,9 @@ fn edit() -> impl Strategy<Value = (String, String)> {
             4 => (name.as_str(), virtual_service(&name, &format!("object-3-{number}"), host, path)),
             5 => (name.as_str(), virtual_service(&name, "edge", host, path)),
             6 => (name.as_str(), http_route(&name, host, path)),
+            7 => ("sni", passthrough_gateways(host)),
+            8 => (name.as_str(), tls_virtual_service(&name, host)),
+            9 => (name.as_str(), tls_route(&name, host)),
             _ => ("00.yaml", DETAILS.to_owned()),
         };
         (file.to_owned(), if keeps == 0 { String::new() } else { text })
@@ -201,6 +235,14 @@ fn describe(listener: &Listener) -> Vec<String> {
     let mut lines = vec![format!("{:?} {}", listener.protocol, listener.port)];
     for host in ["a.test", "b.test", "c.test"] {
         lines.push(format!("{host} {:?}", listener.server(host).map(|(_, server)| &server.tls)));
+        if let Some((_, server)) = listener.server(host)
+            && let Some(routes) = server.streams_for(host)
+        {
+            let labels = BTreeMap::new();
+            let source = Source { namespace: "isthmus-system", labels: &labels };
+            let connection = Connection { port: server.port, address: None, server_name: Some(host), source };
+            lines.extend(find_stream(&routes, &connection).map(|route| format!("{host} {}", route.origin)));
+        }
         for found in listener.routes(None, host).unwrap() {
             lines.extend(found.table.routes().iter().map(|route| format!("{host} {}", route.origin)));
         }
@@ -219,8 +261,10 @@ proptest! {
     #[test]
     fn a_proxy_that_follows_changes_routes_as_one_that_gets_whole_gateways(edits in vec(edit(), 1..24)) {
         // One more object gives the routes of a Gateway resources of their own.
-        let mut cluster =
-            cluster(16, |name| vec![virtual_service(name, "edge", "a.test", "/a"), http_route(name, "a.test", "/a")]);
+        let mut cluster = cluster(16, |name| {
+            let http = [virtual_service(name, "edge", "a.test", "/a"), http_route(name, "a.test", "/a")];
+            [http, [tls_virtual_service(name, "a.test"), tls_route(name, "a.test")]].concat()
+        });
         let mut compilation = Compilation::default();
         let mut builder = ListenersBuilder::default();
         for (file, text) in edits {

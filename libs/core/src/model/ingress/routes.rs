@@ -1,5 +1,5 @@
-//! The HTTP routes of one object at a Gateway. A Gateway with many routes has a resource for each object, so that a change
-//! sends only its own object. Proxies read these resources since wire version 3.
+//! The HTTP and TLS routes of one object at a Gateway. A Gateway with many routes has a resource for each object, so that
+//! a change sends only its own object. Proxies read these resources since wire version 3.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Api, Ingress, ServerRoutes, VirtualHost};
 use crate::{
     json_size::json_size,
-    model::{HttpRoute, Resource, is_default},
+    model::{HttpRoute, Resource, StreamRoute, is_default},
 };
 
 /// The most bytes of routes in one resource. A proxy reads messages of up to 16 MiB.
@@ -19,7 +19,7 @@ const SEPARATOR: &str = "/@";
 /// How specific a route of the Gateway API is. The greater rank comes first, whichever object has the route.
 pub type Rank = [usize; 6];
 
-/// What a VirtualService, an HTTPRoute or a GRPCRoute adds to the servers of one Gateway.
+/// What a VirtualService, an HTTPRoute, a GRPCRoute or a TLSRoute adds to the servers of one Gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct IngressRoutes {
@@ -48,6 +48,21 @@ pub struct AttachedHost {
     /// The rank of each route. The routes of a VirtualService have no ranks.
     #[serde(skip_serializing_if = "is_default")]
     pub ranks: Vec<Rank>,
+    /// A route for connections, in place of `routes`. Each of its conditions has server names, which `hosts` cover.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream: Option<StreamRoute>,
+}
+
+impl AttachedHost {
+    /// Attaches a route for connections with certain server names.
+    #[must_use]
+    pub fn of_stream(server: u64, route: StreamRoute) -> Self {
+        // In a table of hosts, a wildcard ends at a dot or a hyphen. Any other wildcard is tried for all names.
+        let is_within_word = |name: &str| name.strip_prefix('*').is_some_and(|rest| !rest.starts_with(['.', '-']));
+        let hosts =
+            route.server_names().map(|name| if is_within_word(name) { "*" } else { name }).map(String::from).collect();
+        Self { server, hosts, stream: Some(route), ..Self::default() }
+    }
 }
 
 impl IngressRoutes {
@@ -101,15 +116,31 @@ impl Ingress {
         }
         for server in &mut self.servers {
             let attached = by_server.remove(&std::mem::take(&mut server.id)).unwrap_or_default();
-            let ServerRoutes::Http(hosts) = &mut server.routes else { continue };
+            let streams = attached.iter().filter_map(|one| one.stream.as_ref());
+            if server.takes_names_of_routes(self.api) {
+                server.hosts.extend(streams.clone().flat_map(|route| route.server_names()).map(String::from));
+            }
             let as_written = |one: &AttachedHost| VirtualHost { hosts: one.hosts.clone(), routes: one.routes.clone() };
-            match self.api {
-                Api::Istio => hosts.extend(attached.into_iter().map(as_written)),
-                Api::GatewayApi => hosts.extend(by_rank(&attached)),
+            match (&mut server.routes, self.api) {
+                (ServerRoutes::Http(hosts), Api::Istio) => hosts.extend(attached.iter().copied().map(as_written)),
+                (ServerRoutes::Http(hosts), Api::GatewayApi) => hosts.extend(by_rank(&attached)),
+                (ServerRoutes::Stream(routes), Api::Istio) => routes.extend(streams.cloned()),
+                (ServerRoutes::Stream(routes), Api::GatewayApi) => {
+                    routes.extend(streams.cloned());
+                    sort_by_server_name(routes);
+                }
             }
         }
         self
     }
+}
+
+/// Whole names come before wildcards, and longer wildcards before shorter ones.
+fn sort_by_server_name(routes: &mut [StreamRoute]) {
+    routes.sort_by_key(|route| {
+        let name = route.server_names().next().unwrap_or("*");
+        (name.starts_with('*'), Reverse(name.len()))
+    });
 }
 
 /// Returns a virtual host for each name. Routes of equal rank keep their order.

@@ -8,7 +8,8 @@ use std::{
 
 use super::{
     Address, Listener, Protocol,
-    port::{PortBuilder, Precedence, ServerOrder, SourceOrder},
+    order::{Precedence, ServerOrder, SourceOrder},
+    port::PortBuilder,
     server::MergedServer,
     virtual_host::{MAX_LAZY_ROUTES, RouteSource},
 };
@@ -91,12 +92,12 @@ impl ListenersBuilder {
         let mut sources = Vec::with_capacity(routes.virtual_hosts.len());
         for (index, attached) in routes.virtual_hosts.iter().enumerate() {
             // Each server of a large object would read the routes of all its other servers again.
-            let source = if cost > MAX_LAZY_ROUTES {
+            let source = if cost > MAX_LAZY_ROUTES || attached.stream.is_some() {
                 RouteSource::in_memory(attached.clone())
             } else {
                 let reload = reload.clone();
                 let load = move || reload()?.virtual_hosts.into_iter().nth(index);
-                RouteSource { hosts: attached.hosts.clone(), cost, load: Box::new(load) }
+                RouteSource { hosts: attached.hosts.clone(), stream: None, cost, load: Box::new(load) }
             };
             sources.push((attached.server, Arc::new(source)));
         }

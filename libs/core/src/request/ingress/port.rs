@@ -7,7 +7,8 @@ use std::{
 
 use super::{
     Listener, Protocol,
-    server::MergedServer,
+    order::{ServerOrder, SourceOrder},
+    server::{MergedServer, NamedStreams},
     virtual_host::{LazyRoutes, Part, RouteSource, ServerOptions},
 };
 use crate::{
@@ -15,18 +16,12 @@ use crate::{
     request::route::HostTable,
 };
 
-/// Orders Gateways, or the objects with routes at one Gateway: by age, and then by names. The default comes first.
-pub(super) type Precedence = Arc<(u64, [String; 3])>;
-/// A Gateway, and the index of a server in it.
-pub(super) type ServerOrder = (Precedence, usize);
-/// An object, and the index of a virtual host in it.
-pub(super) type SourceOrder = (Precedence, usize);
-
 /// A server of a Gateway.
 struct Member {
     /// Its position in the listener.
     position: usize,
     hosts: Vec<String>,
+    takes_names_of_routes: bool,
     options: ServerOptions,
 }
 
@@ -36,8 +31,8 @@ pub(super) struct PortBuilder {
     /// The position that Istio's servers for plain HTTP share.
     shared_position: Option<usize>,
     free_positions: Vec<usize>,
-    /// The positions of the servers that claim each name. The first server gets the name.
-    claims: BTreeMap<(String, ServerOrder), usize>,
+    /// The positions of the servers that claim each name, themselves or by a route. The first server gets the name.
+    claims: BTreeMap<(String, ServerOrder, Option<SourceOrder>), usize>,
     /// By position and host, and then in the order of their routes.
     parts: BTreeMap<(usize, String, ServerOrder, SourceOrder), Part>,
     /// The positions and hosts whose parts have changed.
@@ -89,12 +84,13 @@ impl PortBuilder {
         let claimed = |host: &String| if protocol == Protocol::Tcp { "*".to_owned() } else { host.clone() };
         let hosts: Vec<_> = server.hosts.iter().map(claimed).collect();
         for host in &hosts {
-            self.claims.insert((host.clone(), order.clone()), position);
+            self.claims.insert((host.clone(), order.clone(), None), position);
             self.award(host);
         }
         let options =
             ServerOptions { port: server.port, https_redirect: server.https_redirect, grpc_web: server.grpc_web };
-        self.members.insert(order, Member { position, hosts, options });
+        let takes_names_of_routes = server.takes_names_of_routes(gateway.api);
+        self.members.insert(order, Member { position, hosts, takes_names_of_routes, options });
         position
     }
 
@@ -102,7 +98,7 @@ impl PortBuilder {
     pub(super) fn remove_server(&mut self, order: &ServerOrder) -> Option<usize> {
         let Member { position, hosts, .. } = self.members.remove(order)?;
         for host in hosts {
-            self.claims.remove(&(host.clone(), order.clone()));
+            self.claims.remove(&(host.clone(), order.clone(), None));
             self.award(&host);
         }
         if self.shared_position != Some(position) {
@@ -119,6 +115,12 @@ impl PortBuilder {
             self.parts.insert((member.position, host.clone(), server.clone(), order.clone()), part);
             self.outdated.insert((member.position, host.clone()));
         }
+        let Some(route) = source.stream.as_ref().filter(|_| member.takes_names_of_routes) else { return };
+        let position = member.position;
+        for name in route.server_names() {
+            self.claims.insert((name.to_owned(), server.clone(), Some(order.clone())), position);
+            self.award(name);
+        }
     }
 
     pub(super) fn remove_routes(&mut self, server: &ServerOrder, order: &SourceOrder, source: &Arc<RouteSource>) {
@@ -126,6 +128,11 @@ impl PortBuilder {
         for host in &source.hosts {
             self.parts.remove(&(member.position, host.clone(), server.clone(), order.clone()));
             self.outdated.insert((member.position, host.clone()));
+        }
+        let Some(route) = source.stream.as_ref().filter(|_| member.takes_names_of_routes) else { return };
+        for name in route.server_names() {
+            self.claims.remove(&(name.to_owned(), server.clone(), Some(order.clone())));
+            self.award(name);
         }
     }
 
@@ -138,6 +145,12 @@ impl PortBuilder {
             let Some(server) = Arc::make_mut(&mut self.listener).by_position.get_mut(position) else { continue };
             let from = self.parts.range((position, host.clone(), first.clone(), first.clone())..);
             let own = from.take_while(|((other, name, ..), _)| *other == position && *name == host);
+            if server.streams.is_some() {
+                let routes: NamedStreams =
+                    own.filter_map(|((.., order), part)| Some((order.clone(), part.source.stream.clone()?))).collect();
+                Arc::make_mut(server).named_streams.set(&host, (!routes.is_empty()).then_some(routes));
+                continue;
+            }
             let parts: Box<[Part]> = own.map(|(_, part)| part.clone()).collect();
             let sources: Vec<_> = parts.iter().map(|part| Arc::as_ptr(&part.source)).collect();
             let api = server.api;
@@ -164,8 +177,8 @@ impl PortBuilder {
 
     /// Gives a name to the oldest server that claims it.
     fn award(&mut self, host: &str) {
-        let first = self.claims.range((host.to_owned(), ServerOrder::default())..).next();
-        let position = first.filter(|((name, _), _)| name == host).map(|(_, position)| *position);
+        let first = self.claims.range((host.to_owned(), ServerOrder::default(), None)..).next();
+        let position = first.filter(|((name, ..), _)| name == host).map(|(_, position)| *position);
         Arc::make_mut(&mut self.listener).by_host.set(host, position);
     }
 }

@@ -1,15 +1,21 @@
 //! A server with its routes indexed by host.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use super::virtual_host::{LazyRoutes, VirtualHostRoutes};
+use super::{
+    order::SourceOrder,
+    virtual_host::{LazyRoutes, VirtualHostRoutes},
+};
 use crate::{
     model::{
-        StreamRoute,
+        StreamMatch, StreamRoute,
         ingress::{Api, Ingress, Server, ServerRoutes, ServerTls},
     },
     request::route::HostTable,
 };
+
+/// The routes for connections with one server name or wildcard.
+pub(super) type NamedStreams = Arc<[(SourceOrder, Arc<StreamRoute>)]>;
 
 /// A server, or all servers of a port that share their virtual hosts.
 #[derive(Clone, Default)]
@@ -18,12 +24,13 @@ pub struct MergedServer {
     pub port: u16,
     /// What it does about TLS.
     pub tls: ServerTls,
-    /// The routes of connections. `None`: it reads HTTP.
+    /// The routes of connections that the Gateway's own resource has. `None`: it reads HTTP.
     pub streams: Option<Arc<[StreamRoute]>>,
     pub(super) api: Api,
     /// `namespace/name` of its Gateway, if that is of Istio and the server has TLS.
     pub(super) gateway: Option<Arc<str>>,
     pub(super) hosts: HostTable<LazyRoutes>,
+    pub(super) named_streams: HostTable<NamedStreams>,
 }
 
 impl MergedServer {
@@ -36,7 +43,15 @@ impl MergedServer {
         let api = gateway.api;
         let is_named = api == Api::Istio && !matches!(server.tls, ServerTls::None);
         let gateway = is_named.then(|| format!("{}/{}", gateway.namespace, gateway.name).into());
-        Self { port: server.port, tls: server.tls.clone(), streams, api, gateway, hosts: HostTable::default() }
+        Self {
+            port: server.port,
+            tls: server.tls.clone(),
+            streams,
+            api,
+            gateway,
+            hosts: HostTable::default(),
+            named_streams: HostTable::default(),
+        }
     }
 
     /// Returns the name of the virtual host whose routes come first for a host.
@@ -45,8 +60,41 @@ impl MergedServer {
         self.hosts.name_for(host)
     }
 
+    /// Returns the routes that may take a connection with this server name. `None`: it reads HTTP.
+    #[must_use]
+    pub fn streams_for(&self, server_name: &str) -> Option<Arc<[StreamRoute]>> {
+        let own = self.streams.as_ref()?;
+        let mut named = BTreeMap::<&SourceOrder, &StreamRoute>::new();
+        for routes in self.named_streams.matching(server_name) {
+            named.extend(routes.iter().map(|(order, route)| (order, &**route)));
+        }
+        if named.is_empty() {
+            return Some(Arc::clone(own));
+        }
+        let name = server_name.to_ascii_lowercase();
+        Some(named.into_values().filter_map(|route| limited_to(route, &name)).chain(own.iter().cloned()).collect())
+    }
+
     pub(super) fn routes(&self, host: &str) -> Vec<Arc<VirtualHostRoutes>> {
         let count = if self.api == Api::Istio { 1 } else { usize::MAX };
         self.hosts.matching(host).take(count).map(LazyRoutes::get).collect()
     }
+}
+
+/// Copies a route with only the server names that cover `name`. A route may have thousands, and a connection keeps its copy.
+fn limited_to(route: &StreamRoute, name: &str) -> Option<StreamRoute> {
+    let covers = |host: &str| host.strip_prefix('*').map_or(host == name, |suffix| name.ends_with(suffix));
+    let mut matches = vec![];
+    for rule in &route.matches {
+        let sni_hosts: Vec<String> = rule.sni_hosts.iter().filter(|host| covers(host)).cloned().collect();
+        if !sni_hosts.is_empty() {
+            let destination_subnets = rule.destination_subnets.clone();
+            matches.push(StreamMatch { sni_hosts, destination_subnets, port: rule.port, source: rule.source.clone() });
+        }
+    }
+    (!matches.is_empty()).then(|| StreamRoute {
+        matches,
+        destinations: route.destinations.clone(),
+        origin: route.origin.clone(),
+    })
 }

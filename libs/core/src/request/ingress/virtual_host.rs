@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     model::{
-        HttpMatch, HttpRoute, StringMatch,
+        HttpMatch, HttpRoute, StreamRoute, StringMatch,
         ingress::{Api, AttachedHost},
     },
     request::route::RouteTable,
@@ -32,6 +32,8 @@ pub struct VirtualHostRoutes {
 /// Where the routes of one object at one server come from.
 pub(super) struct RouteSource {
     pub(super) hosts: Vec<String>,
+    /// A route for connections is small, and is always in memory.
+    pub(super) stream: Option<Arc<StreamRoute>>,
     /// How many routes `load` has to read.
     pub(super) cost: usize,
     pub(super) load: Box<dyn Fn() -> Option<AttachedHost> + Send + Sync>,
@@ -40,7 +42,8 @@ pub(super) struct RouteSource {
 impl RouteSource {
     pub(super) fn in_memory(mut attached: AttachedHost) -> Self {
         let hosts = std::mem::take(&mut attached.hosts);
-        Self { hosts, cost: attached.routes.len(), load: Box::new(move || Some(attached.clone())) }
+        let stream = attached.stream.take().map(Arc::new);
+        Self { hosts, stream, cost: attached.routes.len(), load: Box::new(move || Some(attached.clone())) }
     }
 }
 

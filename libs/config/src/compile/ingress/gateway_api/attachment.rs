@@ -146,7 +146,14 @@ fn add_listeners(known: &mut Listeners, mut new: Listeners, route: &Route, field
     // Two parents of a route may select one listener.
     new.extend(known.clone());
     let bytes: usize = route.http.iter().map(|rule| json_size(&rule.route)).sum();
-    if bytes.saturating_mul(new.len()).saturating_add(json_size(&new)) > MAX_ROUTE_BYTES {
+    let mut total = bytes.saturating_mul(new.len()).saturating_add(json_size(&new));
+    if let Some((stream, _)) = &route.stream
+        && let Some(longest) = new.values().flatten().max_by_key(|host| host.len())
+    {
+        let copies: usize = new.values().map(Vec::len).sum();
+        total = json_size(&for_server_name(u64::MAX, longest.clone(), stream)).saturating_mul(copies);
+    }
+    if total > MAX_ROUTE_BYTES {
         let message = "its rules for all listeners have more than 14 MiB; divide it, or name a listener in sectionName";
         return Err(Problem::invalid("UnsupportedValue", field, message));
     }
@@ -156,7 +163,7 @@ fn add_listeners(known: &mut Listeners, mut new: Listeners, route: &Route, field
 
 fn attachment(gateway: ObjectId, listeners: Listeners, source: Source<'_>, route: &Route) -> Attachment {
     let (created_ms, name) = precedence(source.located);
-    let mut http = IngressRoutes {
+    let mut by_host = IngressRoutes {
         gateway: Ingress::key_of(Api::GatewayApi, &gateway.namespace, &gateway.name),
         object: format!("{}/{name}", source.kind.as_str()),
         created_ms: created_ms.unwrap_or_default(),
@@ -168,20 +175,27 @@ fn attachment(gateway: ObjectId, listeners: Listeners, source: Source<'_>, route
     for (server, hosts) in listeners {
         if let Some((stream, _)) = &route.stream {
             for host in hosts {
-                let has_name = host != "*";
-                let condition = has_name.then(|| StreamMatch { sni_hosts: vec![host], ..StreamMatch::default() });
-                streams.push((server, StreamRoute { matches: Vec::from_iter(condition), ..stream.clone() }));
+                if host == "*" {
+                    streams.push((server, StreamRoute { matches: vec![], ..stream.clone() }));
+                } else {
+                    by_host.virtual_hosts.push(for_server_name(server, host, stream));
+                }
             }
         } else if !source.kind.is_stream() {
             let routes = route.http.iter().map(|rule| rule.route.clone()).collect();
             let ranks = route.http.iter().map(|rule| rule.rank.numbers()).collect();
-            http.virtual_hosts.push(AttachedHost { server, hosts, routes, ranks });
+            by_host.virtual_hosts.push(AttachedHost { server, hosts, routes, ranks, stream: None });
         }
     }
-    let mut attachment = Attachment::new(gateway, http, streams);
+    let mut attachment = Attachment::new(gateway, by_host, streams);
     attachment.servers = servers;
     attachment.services = route.services().cloned().collect();
     attachment
+}
+
+fn for_server_name(server: u64, name: String, route: &StreamRoute) -> AttachedHost {
+    let matches = vec![StreamMatch { sni_hosts: vec![name], ..StreamMatch::default() }];
+    AttachedHost::of_stream(server, StreamRoute { matches, ..route.clone() })
 }
 
 fn conditions(route: &Route, rejection: Option<Problem>) -> Vec<Condition> {

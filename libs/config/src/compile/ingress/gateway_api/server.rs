@@ -1,7 +1,5 @@
 //! Builds what the proxies of a Gateway get: a server for each valid listener, and its certificates.
 
-use std::cmp::Reverse;
-
 use isthmus_core::model::{
     Resource,
     credential::{Credential, Pem},
@@ -60,8 +58,7 @@ pub(super) fn resources(
         servers: servers.collect(),
         services: Vec::from_iter((!pods.ports.is_empty()).then_some(pods)),
     };
-    let mut ingress = attachments.complete(&ObjectId::of(gateway.located), ingress, objects, findings);
-    ingress.servers.iter_mut().for_each(sort_streams);
+    let ingress = attachments.complete(&ObjectId::of(gateway.located), ingress, objects, findings);
     resources.push(Resource::Ingress(ingress.into()));
     resources
 }
@@ -88,13 +85,4 @@ fn tls(
         ClientValidation { roots, optional, accepts_any, ..ClientValidation::default() }
     });
     ServerTls::Terminate(Termination { certificates, clients, ..Termination::default() }.into())
-}
-
-/// Whole names come before wildcards, and longer wildcards before shorter ones.
-fn sort_streams(server: &mut Server) {
-    let ServerRoutes::Stream(routes) = &mut server.routes else { return };
-    routes.sort_by_key(|route| {
-        let host = route.matches.first().and_then(|condition| condition.sni_hosts.first()).map_or("*", String::as_str);
-        (host.starts_with('*'), Reverse(host.len()))
-    });
 }
