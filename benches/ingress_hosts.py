@@ -2,27 +2,32 @@
 """Measures what one more host costs control and the ingress among few hosts and among many, and the ingress's memory.
 
 Each shape of hosts gets a mesh of one cluster on loopback. The CPU time of an equally long idle period is printed beside
-that of a change, and is not subtracted. The shape `gateway` needs the program openssl.
+that of a change, and is not subtracted. The shapes with TLS need the program openssl. In the shape `listed`, one Gateway
+lists every host and is edited with each change, so its cost is expected to grow in proportion to the hosts.
 """
 
 import argparse
 import http.client
+import http.server
 import json
 import socket
 import ssl
 import subprocess
 import tempfile
+import threading
 import time
 from pathlib import Path
 from typing import Any
 
-SHAPES = ["virtual-service", "http-route", "service", "gateway", "five-rules"]
+SHAPES = ["virtual-service", "http-route", "service", "gateway", "five-rules", "ingress", "passthrough", "listed"]
+TLS_SHAPES = ["gateway", "ingress", "passthrough"]
 ISTIO = "networking.istio.io/v1"
 GATEWAY_API = "gateway.networking.k8s.io/v1"
+TLS_BACKEND = "backend.example.test"
 METRICS_PORT = 15020
-# The Gateway of Bookinfo has all hosts of port 8080, so the HTTPRoutes get another port.
-PORTS = {"http-route": 8081, "gateway": 8443}
-# The hosts of one file and of one namespace.
+# The Gateway of Bookinfo has all hosts of port 8080, so other Gateways get other ports.
+PORTS = {"http-route": 8081, "listed": 8081} | dict.fromkeys(TLS_SHAPES, 8443)
+# The hosts of one file, of one namespace and of one server.
 GROUP = 250
 TIMEOUT_SECONDS = 120
 # Lets both processes write a large change to their disks.
@@ -51,6 +56,36 @@ def key_pair(folder: Path) -> Json:
     return {f"tls.{name}": (folder / name).read_text() for name in ("crt", "key")}
 
 
+def istio_gateway(namespace: str, name: str, servers: list[Json]) -> Json:
+    return document(ISTIO, "Gateway", namespace, name, spec={"selector": {"istio": "ingressgateway"}, "servers": servers})
+
+
+def listing_gateway(count: int) -> Json:
+    servers: list[Json] = []
+    for first in range(0, count, GROUP):
+        hosts = [f"site-{number}.test" for number in range(first, min(count, first + GROUP))]
+        servers.append({"port": {"number": PORTS["listed"], "name": f"http-{first}", "protocol": "HTTP"}, "hosts": hosts})
+    return istio_gateway("bookinfo", "sites", servers)
+
+
+class Backend(http.server.BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response_only(http.HTTPStatus.OK)
+        self.end_headers()
+
+
+def start_tls_backend(folder: Path, address: str) -> Json:
+    """Serves HTTPS with the key pair in a folder until the program ends. Returns the ServiceEntry of the server."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / "crt", folder / "key")
+    server = http.server.HTTPServer((address, 0), Backend)
+    server.socket = context.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    port = {"number": server.server_port, "name": "tls", "protocol": "TLS"}
+    spec = {"hosts": [TLS_BACKEND], "ports": [port], "resolution": "STATIC", "endpoints": [{"address": address}]}
+    return document(ISTIO, "ServiceEntry", "bookinfo", "backend", spec=spec)
+
+
 class Sites:
     """The hosts of one shape in a running mesh."""
 
@@ -60,13 +95,17 @@ class Sites:
         self.control = f"127.{cluster_number}.1.1"
         self.ingress = f"127.{cluster_number}.80.1"
         self.count = 0
-        self.key_pair = key_pair(state) if shape == "gateway" else {}
+        self.key_pair = key_pair(state) if shape in TLS_SHAPES else {}
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.tls.check_hostname = False
         self.tls.verify_mode = ssl.CERT_NONE
         if shape == "http-route":
             spec = {"gatewayClassName": "isthmus", "listeners": [{"name": "http", "port": PORTS[shape], "protocol": "HTTP"}]}
             self.write("sites", [document(GATEWAY_API, "Gateway", "bookinfo", "sites", spec=spec)])
+        if shape == "passthrough":
+            port = {"number": 443, "name": "tls", "protocol": "TLS"}
+            gateway = istio_gateway("bookinfo", "sites", [{"port": port, "hosts": ["*"], "tls": {"mode": "PASSTHROUGH"}}])
+            self.write("sites", [gateway, start_tls_backend(state, f"127.{cluster_number}.250.1")])
 
     def objects(self, number: int) -> list[Json]:
         name = f"site-{number}"
@@ -77,8 +116,21 @@ class Sites:
             rule = {"backendRefs": [{"name": "details", "port": 9080}]}
             spec = {"parentRefs": [{"name": "sites"}], "hostnames": hosts, "rules": [rule]}
             return [document(GATEWAY_API, "HTTPRoute", "bookinfo", name, spec=spec)]
+        if self.shape == "ingress":
+            path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "details", "port": {"number": 9080}}}}
+            spec = {
+                "ingressClassName": "isthmus",
+                "tls": [{"hosts": hosts, "secretName": name}],
+                "rules": [{"host": hosts[0], "http": {"paths": [path]}}],
+            }
+            secret = document("v1", "Secret", "bookinfo", name, stringData=self.key_pair)
+            return [secret, document("networking.k8s.io/v1", "Ingress", "bookinfo", name, spec=spec)]
+        if self.shape == "passthrough":
+            by_name = {"match": [{"sniHosts": hosts}], "route": [{"destination": {"host": TLS_BACKEND}}]}
+            spec = {"hosts": hosts, "gateways": ["bookinfo/sites"], "tls": [by_name]}
+            return [document(ISTIO, "VirtualService", namespace, name, spec=spec)]
         objects = []
-        gateway = "bookinfo/bookinfo-gateway"
+        gateway = "bookinfo/sites" if self.shape == "listed" else "bookinfo/bookinfo-gateway"
         service = "details"
         if self.shape == "service":
             service = name
@@ -88,8 +140,7 @@ class Sites:
             gateway = name
             tls = {"mode": "SIMPLE", "credentialName": name}
             server = {"port": {"number": 443, "name": "https", "protocol": "HTTPS"}, "hosts": hosts, "tls": tls}
-            spec = {"selector": {"istio": "ingressgateway"}, "servers": [server]}
-            objects.append(document(ISTIO, "Gateway", namespace, name, spec=spec))
+            objects.append(istio_gateway(namespace, name, [server]))
             objects.append(document("v1", "Secret", namespace, name, stringData=self.key_pair))
         route: Json = {"route": [{"destination": {"host": f"{service}.bookinfo.svc.cluster.local"}}]}
         spec = {"hosts": hosts, "gateways": [gateway], "http": five_rules(route) if self.shape == "five-rules" else [route]}
@@ -105,7 +156,7 @@ class Sites:
         client = http.client.HTTPConnection(host)
         try:
             client.sock = socket.create_connection((self.ingress, PORTS.get(self.shape, 8080)), TIMEOUT_SECONDS)
-            if self.shape == "gateway":
+            if self.shape in TLS_SHAPES:
                 client.sock = self.tls.wrap_socket(client.sock, server_hostname=host)
             client.request("GET", "/details/0")
             return client.getresponse().status == http.HTTPStatus.OK
@@ -118,6 +169,8 @@ class Sites:
         """Adds hosts, and waits until they are served."""
         while self.count < count:
             numbers = range(self.count, min(count, self.count + GROUP))
+            if self.shape == "listed":
+                self.write("sites", [listing_gateway(numbers.stop)])
             self.write(f"sites-{self.count}", [one for number in numbers for one in self.objects(number)])
             deadline = time.monotonic() + TIMEOUT_SECONDS
             while not self.serves(numbers[-1]):
