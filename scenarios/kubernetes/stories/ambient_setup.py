@@ -18,7 +18,7 @@ ISTIO_LABEL = "istio.io/dataplane-mode"
 OWN_LABEL = "isthmus.dev/dataplane-mode"
 AMBIENT = {ISTIO_LABEL: "ambient"}
 # The namespaces of these stories have this label, so that each story can delete what a failed one has left.
-STORY_LABEL = "stories.isthmus.dev/ambient"
+STORY_LABEL = "stories.example/ambient"
 RETIRING_SELECTOR = "app.kubernetes.io/component=node-retiring"
 GENERATION_SELECTOR = "app.kubernetes.io/component in (node,node-retiring)"
 AGENT_METRICS_PORT = 15020

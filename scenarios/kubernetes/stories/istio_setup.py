@@ -19,7 +19,7 @@ ISTIO_SYSTEM = "istio-system"
 ISTIO = {"istio-injection": "enabled"}
 ISTHMUS = {"istio-injection": "disabled", "isthmus.dev/inject": "true"}
 # The namespaces of these stories have this label, by which the next story removes them.
-STORY_LABEL = "scenarios.isthmus.dev/istio"
+STORY_LABEL = "stories.example/istio"
 # One node with two cores has to hold both meshes.
 SMALL = ["control.replicas=1", "gateway.replicas=1", "ingress.replicas=1", "federation.persistence.enabled=false"]
 # The applications stop at SIGTERM. Without this pause they fail requests in a rolling restart, also with Istio alone.

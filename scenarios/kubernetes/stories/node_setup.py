@@ -29,7 +29,7 @@ USER = 1000
 POD_SECURITY = {"runAsNonRoot": True, "runAsUser": USER, "runAsGroup": USER, "seccompProfile": {"type": "RuntimeDefault"}}
 CONTAINER_SECURITY = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
 # No node has this label.
-NOWHERE = "stories.isthmus.dev/nowhere"
+NOWHERE = "stories.example/nowhere"
 
 
 def is_installed_by_helm(cluster: Cluster) -> bool:
