@@ -404,9 +404,9 @@ dashboard:
   https: true
   prices:
     # What a GB costs from one zone to another, with the charges at both ends. With a price, `isthmus traffic` shows money.
-    betweenZones: 0
+    betweenZones: "0"
     # What a GB costs from one region to another.
-    betweenRegions: 0
+    betweenRegions: "0"
     # The code of the currency of these prices.
     currency: USD
 

@@ -21,7 +21,6 @@ pub fn parse_value(name: &str, schema: Schema, text: &str) -> Value {
 pub fn parse_entry(schema: Schema, text: &str) -> Value {
     match serde_json::from_str(text) {
         Ok(Value::Null) if !schema.accepts(&text.into()) => Value::Null,
-        Ok(number @ Value::Number(_)) if schema.allows("number") => number,
         _ if schema.allows("string") => text.into(),
         Ok(value @ (Value::Array(_) | Value::Object(_))) => value,
         _ if schema.allows("array") => parse_list(text),

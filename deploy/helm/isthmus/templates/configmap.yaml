@@ -45,7 +45,7 @@ control.yaml: |
   {{- $dashboard := .Values.dashboard | default dict }}
   {{- $zonePrice := dig "prices" "betweenZones" 0 $dashboard }}
   {{- $regionPrice := dig "prices" "betweenRegions" 0 $dashboard }}
-  {{- if or $zonePrice $regionPrice }}
+  {{- if or (ne (toString $zonePrice) "0") (ne (toString $regionPrice) "0") }}
   dashboard:
     https: {{ dig "https" true $dashboard }}
     prices:
