@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::support::{Client, until};
 use isthmus_control::Config;
-use isthmus_core::model::EndpointState;
+use isthmus_core::model::{EndpointState, Resource};
 use isthmus_kubernetes::ApiServerConfig;
 use isthmus_runtime::feed::Role;
 use setup::{
@@ -50,13 +50,18 @@ async fn objects_and_pods_are_published_and_an_api_server_outage_changes_nothing
     let other = enrol_pod(&cluster, "ratings-1").await;
     run_env_command("ISTHMUS_BREAK");
     until("the API server to stop", || async { kubectl("get --raw /livez --request-timeout 1s", "").is_err() }).await;
-    let before = test_resources(&client);
+    let mut before = test_resources(&client);
     client.disconnect();
     control.stop().await;
     // A new run has only its disk, and the new client has no state at all.
     let control = cluster.start_with(config(&cluster));
     let mut other = cluster.subscribe(&other, Role::Proxy, "ratings-1");
     other.until("the resources from before the restart", |client| test_resources(client).len() == before.len()).await;
+    // The sidecar has not come back, which control notices before or after its first answer. The endpoint stays in use.
+    other.until("an unknown endpoint", |client| state(client) == Some(EndpointState::Unknown)).await;
+    if let Some(Resource::Endpoints(endpoints)) = before.get_mut(&format!("endpoints/{NAMESPACE}/reviews")) {
+        endpoints.local[0].state = EndpointState::Unknown;
+    }
     assert_eq!(test_resources(&other), before);
 
     run_env_command("ISTHMUS_HEAL");
