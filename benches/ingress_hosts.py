@@ -113,11 +113,11 @@ class Sites:
         namespace = f"team-{number // GROUP}"
         spec: Json
         if self.shape == "http-route":
-            rule = {"backendRefs": [{"name": "details", "port": 9080}]}
+            rule = {"backendRefs": [{"name": "ratings", "port": 9080}]}
             spec = {"parentRefs": [{"name": "sites"}], "hostnames": hosts, "rules": [rule]}
             return [document(GATEWAY_API, "HTTPRoute", "bookinfo", name, spec=spec)]
         if self.shape == "ingress":
-            path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "details", "port": {"number": 9080}}}}
+            path = {"path": "/", "pathType": "Prefix", "backend": {"service": {"name": "ratings", "port": {"number": 9080}}}}
             spec = {
                 "ingressClassName": "isthmus",
                 "tls": [{"hosts": hosts, "secretName": name}],
@@ -131,10 +131,10 @@ class Sites:
             return [document(ISTIO, "VirtualService", namespace, name, spec=spec)]
         objects = []
         gateway = "bookinfo/sites" if self.shape == "listed" else "bookinfo/bookinfo-gateway"
-        service = "details"
+        service = "ratings"
         if self.shape == "service":
             service = name
-            spec = {"selector": {"app": "details"}, "ports": [{"name": "http", "port": 80, "targetPort": 9080}]}
+            spec = {"selector": {"app": "ratings"}, "ports": [{"name": "http", "port": 80, "targetPort": 9080}]}
             objects.append(document("v1", "Service", "bookinfo", name, spec=spec))
         if self.shape == "gateway":
             gateway = name
@@ -158,7 +158,7 @@ class Sites:
             client.sock = socket.create_connection((self.ingress, PORTS.get(self.shape, 8080)), TIMEOUT_SECONDS)
             if self.shape in TLS_SHAPES:
                 client.sock = self.tls.wrap_socket(client.sock, server_hostname=host)
-            client.request("GET", "/details/0")
+            client.request("GET", "/ratings/0")
             return client.getresponse().status == http.HTTPStatus.OK
         except OSError:
             return False
