@@ -92,9 +92,13 @@ async fn no_request_fails_when_processes_of_a_cluster_die() {
     for name in ["us-east", "eu-west"] {
         mesh.wait_for_health("us-west", name, "alive", TIMEOUT).await;
         mesh.wait_for_low_rtt("us-west", name, TIMEOUT).await;
-        let status = mesh.cluster_status("us-west", name).await.expect("control responds");
-        assert_eq!(status["release"], RELEASE, "another release is reported: {status}");
-        assert_eq!(status["commit"], commit_of_binary(), "another commit is reported: {status}");
+        // A cluster can be alive before its statement with the release has arrived.
+        eventually("the release and the commit are reported", TIMEOUT, || async {
+            let status = mesh.cluster_status("us-west", name).await?;
+            anyhow::ensure!(status["release"] == RELEASE && status["commit"] == commit_of_binary(), "{status}");
+            Ok(())
+        })
+        .await;
     }
     federation_member_dies(&mesh).await;
     gateway_dies(&mesh).await;
