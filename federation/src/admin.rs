@@ -206,6 +206,8 @@ async fn set_operators(
     let member = ready_member(&member).await?;
     let generation = member.with_state(crate::state::State::next_operators_generation)?;
     member.change_membership(MembershipChange::SetOperators { clusters: request.clusters.clone(), generation }).await?;
+    // The next change takes its generation from this member's state.
+    member.wait_for_state(|state| (state.next_operators_generation() > generation).then_some(())).await?;
     Ok(Json(json!({ "operators": request.clusters })))
 }
 

@@ -13,7 +13,6 @@ mod secret;
 use std::time::{Duration, SystemTime};
 
 pub use isthmus_base::membership::MAX_CLUSTERS;
-use tokio::time::{Instant, sleep};
 
 pub(crate) use self::joiner::wait_until_in_step;
 pub use self::{
@@ -24,7 +23,7 @@ pub use self::{
     joiner::{Redeemed, membership_history, redeem_token},
 };
 pub(crate) use self::{discovery::reveal_token, issue::issue_token_for};
-use crate::{error::Refusal, member::Member, state::State};
+use crate::error::Refusal;
 
 /// The header of a join request with the time of the new cluster, in Unix seconds. Older releases do not send it.
 pub const CLOCK_HEADER: &str = "isthmus-clock";
@@ -42,17 +41,4 @@ fn unix_now() -> u64 {
 fn parse_refusal(text: &str) -> Refusal {
     let (error, remedy) = text.rsplit_once("; ").unwrap_or((text, ""));
     Refusal::new(error, remedy)
-}
-
-/// Waits until `find` finds something in the state. A member applies a committed command a moment after the leader.
-async fn wait_for_state<T>(member: &Member, find: impl Fn(&State) -> Option<T>) -> Result<T, Refusal> {
-    let deadline = Instant::now() + member.write_timeout();
-    while Instant::now() < deadline {
-        if let Some(found) = member.with_state(&find)? {
-            return Ok(found);
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    let error = format!("the change is committed, but {} has not applied it yet", member.cluster());
-    Err(Refusal::new(error, "join again with the same token"))
 }

@@ -3,7 +3,7 @@
 use isthmus_base::membership::ClusterNames;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::{issue::cluster_limit, secret::Credential, wait_for_state};
+use super::{issue::cluster_limit, secret::Credential};
 use crate::{config::Fleet, error::Refusal, member::Member, state::SharedToken, token};
 
 /// The expiry of a token without one: the first day of the year 9999, which every reader of dates can show.
@@ -60,7 +60,7 @@ async fn issue(member: &Member, token: SharedToken) -> Result<SharedToken, Refus
     }
     let token = SharedToken { id: token::random_id()?, ..token };
     member.write(token.sign(&member.mesh(), member.cluster(), &member.key)).await?;
-    wait_for_state(member, |state| state.token(&token.id).map(drop)).await?;
+    member.wait_for_state(|state| state.token(&token.id).map(drop)).await?;
     tracing::info!(id = token.id, clusters = token.clusters, max = token.max_clusters, "a join secret has new limits");
     Ok(token)
 }

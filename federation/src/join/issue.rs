@@ -55,6 +55,8 @@ pub(crate) async fn issue_token_for(
         let shared = SharedToken { id, hash, clusters, max_clusters, expires, is_configured: false };
         member.write(shared.sign(&token.mesh, issuer, &member.key)).await?;
     }
+    // The token may be redeemed at once, and this member checks it against its own state.
+    member.wait_for_state(|state| state.token(&token.id).map(drop)).await?;
     Ok(token.encode())
 }
 

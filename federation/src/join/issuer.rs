@@ -14,7 +14,7 @@ use prost::Message;
 use super::{
     STILL_RUNNING,
     check::{Claim, check_claim},
-    configured_token, unix_now, wait_for_state,
+    configured_token, unix_now,
 };
 use crate::{
     error::Refusal,
@@ -82,10 +82,10 @@ async fn write_join(member: &Member, request: &JoinRequest) -> Result<JoinRespon
         let mut record = member_record(request, member.cluster(), raft_id);
         member.key.countersign_record(&mut record);
         match member.write(Command::Join { token: token.clone(), record: Blob(record.encode_to_vec()) }).await {
-            Ok(()) => return wait_for_state(member, |state| response_once_redeemed(state, &token, request)).await,
+            Ok(()) => return member.wait_for_state(|state| response_once_redeemed(state, &token, request)).await,
             // Another cluster was faster. A leader gives its reasons only as text.
             Err(refusal) if refusal.error.contains(&format!("raft id {raft_id} is taken")) => {
-                wait_for_state(member, |state| (state.next_raft_id() > raft_id).then_some(())).await?;
+                member.wait_for_state(|state| (state.next_raft_id() > raft_id).then_some(())).await?;
             }
             Err(refusal) => return Err(refusal),
         }
@@ -102,7 +102,7 @@ async fn issue_single_use(member: &Member, id: &str, cluster: &str) -> Result<()
     let change =
         MembershipChange::IssueToken { id: id.into(), cluster: cluster.into(), hash: Blob(vec![]), expires: 0 };
     member.change_membership(change).await?;
-    wait_for_state(member, |state| state.token(id).map(drop)).await
+    member.wait_for_state(|state| state.token(id).map(drop)).await
 }
 
 /// Returns true if there is any sign that the member of a join entry has used its Raft id.

@@ -12,7 +12,7 @@ use prost::Message;
 use rustls_pki_types::CertificateDer;
 use tokio::time::{Instant, timeout_at};
 
-use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, POLL_INTERVAL, parse_refusal, unix_now, wait_for_state};
+use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, POLL_INTERVAL, parse_refusal, unix_now};
 use crate::{
     dialer::{DialErrors, Dialer},
     error::{Error, Refusal},
@@ -135,7 +135,7 @@ async fn repeat(member: &Member, token: &Token) -> Result<Redeemed, Refusal> {
     wait_until_in_step(member).await?;
     let hashes = [token::hash_secret(&token.secret.0), token::hash_shared_secret(&token.secret.0)];
     // A token that was just created may still be on its way to this member.
-    let known = wait_for_state(member, |state| hashes.contains(state.token_hash(&token.id)?).then_some(())).await;
+    let known = member.wait_for_state(|state| hashes.contains(state.token_hash(&token.id)?).then_some(())).await;
     known.map_err(|_| refuse("the token is of another mesh of that name, or is void since a restore".into()))?;
     Ok(Redeemed::Unchanged)
 }

@@ -10,11 +10,12 @@ use super::Member;
 use crate::{
     error::Refusal,
     raft::timeouts,
-    state::{Command, CommandResponse},
+    state::{Command, CommandResponse, State},
 };
 
 /// The pause between two attempts of a write.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 enum Attempt {
     Done(CommandResponse),
@@ -22,7 +23,8 @@ enum Attempt {
 }
 
 impl Member {
-    /// Proposes a command, forwarding it to the leader if necessary.
+    /// Proposes a command, forwarding it to the leader if necessary. This member may not have applied it yet when
+    /// this returns.
     ///
     /// # Errors
     /// Fails if the state machine refuses the command, if there is no quorum, or if this member is excluded.
@@ -43,6 +45,19 @@ impl Member {
             }
         }
         Err(self.write_failure())
+    }
+
+    /// Waits until `find` finds something in the state. A member applies a committed command a moment after the leader.
+    pub(crate) async fn wait_for_state<T>(&self, find: impl Fn(&State) -> Option<T>) -> Result<T, Refusal> {
+        let deadline = Instant::now() + self.write_timeout();
+        while Instant::now() < deadline {
+            if let Some(found) = self.with_state(&find)? {
+                return Ok(found);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let error = format!("the change is committed, but {} has not applied it yet", self.cluster());
+        Err(Refusal::new(error, "run the same command again"))
     }
 
     /// Returns the time in which a write has to be committed.

@@ -7,6 +7,7 @@ mod fleets;
 mod moves;
 mod repair;
 mod takeovers;
+mod writes;
 
 use std::{
     fmt::Debug,
