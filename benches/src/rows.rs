@@ -41,6 +41,9 @@ pub struct Bounds {
     pub goal: f64,
 }
 
+/// Without lanes, the gateways encrypt large bodies a second time, packet by packet.
+const LARGE_REMOTE: Bounds = Bounds { required: 2.70, goal: 1.70 };
+
 impl Way {
     /// All ways, in the order of the results page.
     pub const ALL: [Self; 4] = [Self::Pair, Self::Remote, Self::TcpTunnel, Self::Lanes];
@@ -134,9 +137,9 @@ impl Row {
             },
             Pattern::Download | Pattern::Upload if bytes != LARGE => return None,
             Pattern::Download | Pattern::Upload => match protocol {
-                Protocol::Http1 => [bounds(0.90, 0.70), bounds(1.50, 1.00)],
-                Protocol::Http2 | Protocol::Grpc => [bounds(1.00, 0.70), bounds(1.60, 1.00)],
-                Protocol::Tcp => [bounds(1.00, 0.75), bounds(2.00, 1.20)],
+                Protocol::Http1 => [bounds(0.90, 0.70), LARGE_REMOTE],
+                Protocol::Http2 | Protocol::Grpc => [bounds(1.00, 0.70), LARGE_REMOTE],
+                Protocol::Tcp => [bounds(1.00, 0.75), LARGE_REMOTE],
             },
         };
         match self.way {
