@@ -16,7 +16,7 @@ defaults:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     # The programs must run with the glibc of this Debian.
     container: rust:1.95-bookworm
     steps:
