@@ -26,6 +26,9 @@ const SETTLE_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 
 /// Maximum time without a successful poll before a cluster recovers.
 const MAX_POLL_GAP: Duration = Duration::from_secs(1);
 
+/// No request is smaller. Each open connection acknowledges its last bytes up to 2 s later, with 8 bytes.
+const MIN_REQUEST_BYTES: u64 = 32;
+
 /// State of a cluster at one poll.
 #[derive(Clone, Debug)]
 struct ClusterSample {
@@ -117,12 +120,12 @@ impl HealthHistory {
         self.samples_of(cluster).find(|(at, sample)| *at >= end && sample.health == "returning").map(|(at, _)| at)
     }
 
-    /// When bytes were last sent to the cluster between two times.
+    /// When bytes of requests were last sent to the cluster between two times.
     pub fn last_sent_at(&self, cluster: &str, from: Duration, to: Duration) -> Option<Duration> {
         let increases = self
             .samples_of(cluster)
             .zip(self.samples_of(cluster).skip(1))
-            .filter(|((_, previous), (_, next))| next.sent_bytes > previous.sent_bytes);
+            .filter(|((_, previous), (_, next))| next.sent_bytes >= previous.sent_bytes + MIN_REQUEST_BYTES);
         increases.map(|(_, (at, _))| at).filter(|at| *at >= from && *at <= to).last()
     }
 
