@@ -9,6 +9,8 @@ import { serve } from "./server";
 
 const RUNS = 5;
 const LIMIT_MS = 1000;
+// The benchmark writes no answers for these pages.
+const UNMEASURED = new Set(["Rollouts", "Traffic"]);
 
 const directory = process.argv[2];
 if (!directory)
@@ -45,6 +47,7 @@ console.log(
   `${clusters.length} clusters, ${answer("services").length} services, ${answer("graph").edges.length} calls; ${RUNS} runs`,
 );
 for (const [name, address, selector] of pages(observer, answer("service").service)) {
+  if (UNMEASURED.has(name)) continue;
   const times = [];
   for (let run = 0; run < RUNS; run++) times.push(await measure(address, selector));
   const median = times.sort((a, b) => a - b)[Math.floor(RUNS / 2)] ?? 0;
