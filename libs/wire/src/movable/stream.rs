@@ -47,6 +47,8 @@ pub struct Stream<T> {
     /// When so many bytes are received, an acknowledgement is sent alone.
     ack_at: u64,
     has_peer_ended: bool,
+    /// True once the acknowledgement of the peer's end has waited for a tick.
+    is_end_ack_due: bool,
     has_peer_closed: bool,
 }
 
@@ -70,6 +72,7 @@ impl<T> Stream<T> {
             received_at_tick: 0,
             ack_at: ACK_AFTER,
             has_peer_ended: false,
+            is_end_ack_due: false,
             has_peer_closed: false,
         }
     }
@@ -164,6 +167,7 @@ impl<T> Stream<T> {
     fn fill_leg(&mut self) {
         let has_data = self.buffer.next < self.buffer.end;
         let acknowledges = if has_data { self.owes_ack() } else { self.is_ack_due() };
+        let acknowledges_end = self.has_peer_ended && !self.is_pinned && (has_data || !self.delays_end_ack());
         let Some(leg) = self.current.as_mut().filter(|leg| leg.has_room()) else { return };
         if acknowledges {
             leg.queue(Record::Ack(self.received));
@@ -173,12 +177,14 @@ impl<T> Stream<T> {
         if std::mem::take(&mut self.owes_pong) {
             leg.queue(Record::Pong);
         }
-        if self.has_peer_ended && !self.is_pinned && !std::mem::replace(&mut leg.has_sent_end_ack, true) {
+        if acknowledges_end && !std::mem::replace(&mut leg.has_sent_end_ack, true) {
             leg.queue(Record::EndAck);
         }
         if let Some(chunk) = self.buffer.take() {
             leg.queue_data(chunk);
-        } else if self.has_ended && !std::mem::replace(&mut leg.has_sent_end, true) {
+        }
+        let is_at_end = self.has_ended && self.buffer.next == self.buffer.end;
+        if is_at_end && !std::mem::replace(&mut leg.has_sent_end, true) {
             leg.queue(Record::End);
         }
         if self.is_pinned {

@@ -21,6 +21,8 @@ const INBOX_SIZE: usize = 4 << 10;
 const LAST_BYTES: usize = 256 << 10;
 /// Each time a stream keeps this much more, its driver looks for acknowledgements.
 const ACK_LOOKUP_STEP: usize = 1 << 20;
+/// The size of an encrypted alert of TLS 1.3, such as `close_notify`.
+const ALERT_SIZE: usize = 24;
 
 /// What an end of a stream does when it loses its leg.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,6 +52,8 @@ pub(crate) struct State {
     account: Account,
     /// Data that the driver has read.
     inbox: Vec<u8>,
+    /// A write that waits for what the session does next, so that both pass the gateways in one packet.
+    held: Vec<u8>,
     pub(super) driver: Waker,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -71,6 +75,7 @@ impl State {
             phase: Phase::Open,
             account: Account::new(kept),
             inbox: Vec::new(),
+            held: Vec::new(),
             driver: Waker::noop().clone(),
             reader: None,
             writer: None,
@@ -93,6 +98,11 @@ impl State {
     pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !std::mem::replace(&mut self.was_read, true) && !self.is_ticking {
             self.driver.wake_by_ref();
+        }
+        // No driver writes yet, and the session may wait for the response to what is held.
+        if self.role == Role::Opening && (self.has_sent() || !self.held.is_empty()) {
+            self.send_held();
+            self.transmit();
         }
         let before = to.filled().len();
         while to.filled().len() == before && to.remaining() > 0 {
@@ -146,19 +156,13 @@ impl State {
     }
 
     pub(super) fn poll_write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_flush(cx));
+        // The first record of the leg travels with the first data.
+        if self.has_sent() {
+            ready!(self.poll_written(cx));
+        }
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
         match self.phase {
-            Phase::Open if !self.stream.has_ended() => {
-                let mut bytes = Vec::with_capacity(length);
-                slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
-                let before = self.stream.memory();
-                self.stream.send(bytes);
-                if self.stream.memory() / ACK_LOOKUP_STEP > before / ACK_LOOKUP_STEP {
-                    self.driver.wake_by_ref();
-                }
-                self.transmit();
-            }
+            Phase::Open if !self.stream.has_ended() => self.write(slices, length),
             Phase::PeerLeft { has_written: false } => self.phase = Phase::PeerLeft { has_written: true },
             Phase::Open | Phase::PeerLeft { .. } => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
             Phase::Failed => return Poll::Ready(Err(lost())),
@@ -166,8 +170,45 @@ impl State {
         Poll::Ready(Ok(length))
     }
 
-    /// Waits until a socket has all bytes. As with TCP, only the next write or read reports a failure.
+    fn write(&mut self, slices: &[IoSlice<'_>], length: usize) {
+        let is_first = !self.has_sent() && self.held.is_empty();
+        self.held.reserve_exact(length);
+        slices.iter().for_each(|slice| self.held.extend_from_slice(slice));
+        match self.role {
+            // A client's first write ends its handshake, and its metadata follows at once.
+            Role::Opening if is_first => {}
+            // The end of the stream follows an alert. If it does not, the driver sends these bytes.
+            Role::Client | Role::Server if self.held.len() == ALERT_SIZE => self.driver.wake_by_ref(),
+            _ => {
+                self.send_held();
+                self.transmit();
+            }
+        }
+    }
+
+    fn has_sent(&self) -> bool {
+        self.stream.unacknowledged().end > 0
+    }
+
+    fn send_held(&mut self) {
+        let before = self.stream.memory();
+        self.stream.send(std::mem::take(&mut self.held));
+        if self.stream.memory() / ACK_LOOKUP_STEP > before / ACK_LOOKUP_STEP {
+            self.driver.wake_by_ref();
+        }
+    }
+
     pub(super) fn poll_flush(&mut self, cx: &Context<'_>) -> Poll<()> {
+        // TLS flushes each step of its handshake. The next read or write sends it, or else the driver when it starts.
+        if self.role == Role::Opening && !self.has_sent() {
+            return Poll::Ready(());
+        }
+        self.send_held();
+        self.poll_written(cx)
+    }
+
+    /// Waits until a socket has all sent bytes. As with TCP, only the next write or read reports a failure.
+    fn poll_written(&mut self, cx: &Context<'_>) -> Poll<()> {
         if self.stream.is_flushed() {
             return Poll::Ready(());
         }
@@ -180,8 +221,9 @@ impl State {
     }
 
     pub(super) fn poll_shutdown(&mut self, cx: &Context<'_>) -> Poll<io::Result<()>> {
+        self.send_held();
         self.stream.end();
-        ready!(self.poll_flush(cx));
+        ready!(self.poll_written(cx));
         Poll::Ready(if self.phase == Phase::Failed { Err(lost()) } else { Ok(()) })
     }
 
@@ -210,6 +252,7 @@ impl State {
 
     /// Does for the driver all that is possible without the session.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.send_held();
         let mut buffer = [0; INBOX_SIZE];
         while !self.is_stalled() {
             let mut read = ReadBuf::new(&mut buffer);
@@ -232,7 +275,8 @@ impl State {
     }
 
     pub(super) fn needs_tick(&self) -> bool {
-        self.was_read || self.is_released || self.is_stalled() || self.stream.owes_ack() || !self.stream.is_settled()
+        let owes_ack = self.stream.owes_ack() || self.stream.delays_end_ack();
+        self.was_read || self.is_released || self.is_stalled() || owes_ack || !self.stream.is_settled()
     }
 
     pub(super) fn tick(&mut self) {
@@ -279,6 +323,7 @@ impl State {
             self.stream.legs().for_each(|leg| leg.reset());
             return self.close();
         }
+        self.send_held();
         self.stream.end();
         self.driver.wake_by_ref();
     }
@@ -295,6 +340,11 @@ impl State {
         }
         let is_orderly = self.stream.is_over() && self.stream.has_peer_ended();
         self.phase = if is_orderly { Phase::PeerLeft { has_written: false } } else { Phase::Failed };
+        // These bytes may be the alert that tells the peer why.
+        if !self.held.is_empty() {
+            self.send_held();
+            let _ = self.write_legs();
+        }
         self.stream.close();
         // Without this record, a server sees the end of the leg, and a client is refused its repair.
         let _ = self.write_legs();

@@ -126,6 +126,54 @@ async fn a_server_waits_for_a_repair_after_the_orderly_end_of_a_lane_only() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_write_of_any_small_size_arrives_at_once_without_a_flush_and_before_a_reset() {
+    run(async {
+        for size in 1..40 {
+            let (mut client, mut server) = connected();
+            let mut bytes = vec![7; size];
+            sleep(Duration::from_millis(1)).await;
+            client.channel.write_all(&bytes).await.unwrap();
+            timeout(Duration::from_millis(1), server.channel.read_exact(&mut bytes)).await.unwrap().unwrap();
+            client.channel.write_all(&bytes).await.unwrap();
+            client.channel.reset();
+            drop(client.channel);
+            server.channel.read_exact(&mut bytes).await.unwrap();
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_end_is_acknowledged_after_a_tick_if_the_other_direction_stays_open() {
+    run(async {
+        let (mut client, _server) = connected();
+        client.channel.shutdown().await.unwrap();
+        sleep(Duration::from_millis(1)).await;
+        assert!(!client.driver.stream().is_delivered());
+        sleep(Duration::from_secs(2)).await;
+        assert!(client.driver.stream().is_delivered());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handshake_that_is_larger_than_the_socket_is_sent_while_the_session_reads() {
+    run(async {
+        let (near, far) = duplex(1000);
+        let mut client = start(near, Role::Client);
+        let mut server = Channel::agree(far, KeptBytes::default());
+        spawn(async move {
+            client.channel.read_exact(&mut [0; 5000]).await.unwrap();
+            client.channel.write_u8(1).await.unwrap();
+        });
+        server.write_all(&[0; 5000]).await.unwrap();
+        server.flush().await.unwrap();
+        assert_eq!(server.read_u8().await.unwrap(), 1);
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_server_that_ignores_the_offer_gets_and_sends_plain_bytes() {
     let (near, mut far) = duplex(64);

@@ -5,6 +5,9 @@ use super::{
     send_buffer::Chunk,
 };
 
+/// Data up to this size, such as the end of TLS, is copied among the records, so that those behind it share its write.
+const MAX_COPIED: usize = 32;
+
 pub(super) struct Leg<T> {
     pub(super) io: T,
     pub(super) number: u64,
@@ -59,7 +62,11 @@ impl<T> Leg<T> {
     /// Queues data. The leg must have no other payload.
     pub(super) fn queue_data(&mut self, chunk: Chunk) {
         self.queue(Record::Data(chunk.len() as u64));
-        self.payload = Some(chunk);
+        if chunk.len() <= MAX_COPIED {
+            self.head.extend_from_slice(&chunk);
+        } else {
+            self.payload = Some(chunk);
+        }
     }
 
     /// Writes what is queued. Returns false if some of it has to wait.

@@ -113,8 +113,14 @@ impl<T> Stream<T> {
         self.received >= self.ack_at && self.owes_ack()
     }
 
+    /// Returns true if the acknowledgement of the peer's end waits for a tick. Usually it can travel with the own end.
+    pub fn delays_end_ack(&self) -> bool {
+        self.has_peer_ended && !self.has_ended && !self.is_end_ack_due
+    }
+
     /// Lets time pass. An acknowledgement is due once it has waited for outgoing data from one tick to the next.
     pub fn tick(&mut self) {
+        self.is_end_ack_due = self.has_peer_ended;
         if std::mem::replace(&mut self.received_at_tick, self.received) > self.reported {
             self.ack_at = 0;
         }
