@@ -10,6 +10,7 @@ pub(crate) mod open_connections;
 pub(crate) mod pod_health;
 pub(crate) mod policies;
 mod readiness;
+mod rotation;
 pub(crate) mod script_programs;
 mod script_versions;
 
@@ -46,6 +47,7 @@ use self::{
     pod_health::PodHealth,
     policies::Policies,
     readiness::EndpointReadiness,
+    rotation::Rotation,
     script_programs::Programs,
 };
 use crate::{
@@ -122,7 +124,7 @@ pub(crate) struct Shared {
     /// The generation of the snapshot in force.
     generation: watch::Sender<u64>,
     pub(crate) readiness: EndpointReadiness,
-    next_gateway: AtomicU64,
+    gateway_rotation: Rotation,
 }
 
 impl Shared {
@@ -176,7 +178,7 @@ impl Shared {
             listening: watch::Sender::new(0),
             generation: watch::Sender::new(0),
             readiness: EndpointReadiness::default(),
-            next_gateway: AtomicU64::new(0),
+            gateway_rotation: Rotation::default(),
         })
     }
 
@@ -234,7 +236,7 @@ impl Shared {
         self.generation.subscribe()
     }
 
-    /// Returns one of the local gateways with the best path to the cluster, round robin, without the excluded one. Its
+    /// Returns one of the local gateways with the best path to the cluster, in rotation, without the excluded one. Its
     /// path is in the state `worst` or a better one. Among equal paths, gateways in the workload's zone come first.
     pub(crate) fn gateway_to(
         &self,
@@ -248,8 +250,7 @@ impl Shared {
             candidates.map(|gateway| (*gateway, self.path_updates.rank(*gateway, cluster, snapshot.zone()))).collect();
         let best = paths.iter().map(|(_, rank)| *rank).min().filter(|(state, _)| *state <= worst)?;
         paths.retain(|(_, rank)| *rank == best);
-        let next = usize::try_from(self.next_gateway.fetch_add(1, Ordering::Relaxed)).unwrap_or_default();
-        paths.get(next.checked_rem(paths.len())?).map(|(gateway, _)| *gateway)
+        self.gateway_rotation.choose(&paths).map(|(gateway, _)| *gateway)
     }
 
     /// Returns the state of the best path to the cluster, for new streams.

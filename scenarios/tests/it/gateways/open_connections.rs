@@ -30,8 +30,6 @@ const POOLED_CONNECTIONS: usize = 32;
 /// The connections of each kind that are opened at least, and at most.
 const MIN_PER_KIND: usize = 16;
 const MAX_PER_KIND: usize = 200;
-/// How long a sidecar may pass a running gateway by.
-const PASS_TIMEOUT: Duration = Duration::from_secs(20);
 /// The idle connections that a sidecar keeps warm. A gateway counts their streams too.
 const WARM_CONNECTIONS: usize = 2;
 
@@ -81,16 +79,10 @@ async fn open_through_gateway<C>(
     open: impl AsyncFn() -> anyhow::Result<C>,
     streams: &impl AsyncFn() -> usize,
 ) -> Vec<C> {
-    let began = Instant::now();
     let before = streams().await;
     let mut connections = Vec::new();
     while connections.len() < MIN_PER_KIND || streams().await <= before + WARM_CONNECTIONS {
-        if connections.len() == MAX_PER_KIND {
-            let waited = began.elapsed();
-            println!("after {waited:?}, the gateway has {} streams, and it had {before}", streams().await);
-            assert!(waited < PASS_TIMEOUT, "no connection passes the gateway");
-            connections.clear();
-        }
+        assert!(connections.len() < MAX_PER_KIND, "no connection passes the gateway");
         connections.push(open().await.expect("a connection opens"));
     }
     connections
