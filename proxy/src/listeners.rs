@@ -14,6 +14,7 @@ mod transparent;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use isthmus_core::{
     model::{filter::Direction, port_protocol},
     name::HostScope,
@@ -150,11 +151,9 @@ where
         loop {
             let (stream, _) = listen::accept(&listener).await;
             let _ = stream.set_nodelay(true);
-            let (in_flight, serving) = (worker.shared.in_flight.enter(), serve(Rc::clone(&worker), stream));
-            isthmus_http::task::spawn(async move {
-                serving.await;
-                drop(in_flight);
-            });
+            let in_flight = worker.shared.in_flight.enter();
+            // An async block would have room for this large future twice: once captured, and once awaited.
+            isthmus_http::task::spawn(serve(Rc::clone(&worker), stream).map(move |()| drop(in_flight)));
         }
     })
 }

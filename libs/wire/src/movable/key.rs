@@ -25,8 +25,11 @@ impl StreamKey {
     /// Fails if the exporter does.
     pub fn derive<E>(export: impl Fn(&[u8], &mut [u8]) -> Result<(), E>) -> Result<Self, E> {
         let mut key = Self { id: [0; 16], secret: [0; 32] };
-        export(b"EXPORTER-isthmus-stream-id", &mut key.id)?;
-        export(b"EXPORTER-isthmus-stream-secret", &mut key.secret)?;
+        let mut material = [0; 16 + 32];
+        export(b"EXPORTER-isthmus-stream", &mut material)?;
+        let (id, secret) = material.split_at(key.id.len());
+        key.id.copy_from_slice(id);
+        key.secret.copy_from_slice(secret);
         Ok(key)
     }
 
