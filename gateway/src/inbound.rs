@@ -14,9 +14,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
-use isthmus_wire::tunnel::{Header, Purpose, Reason, Refuse};
+use isthmus_wire::tunnel::{Accept, Header, Purpose, Reason, Refuse};
+use tokio::net::TcpStream;
 
 use self::tcp_endpoint::ConnectedEndpoint;
 use crate::{
@@ -36,9 +37,12 @@ const MAX_ENDPOINTS_TRIED: usize = 4;
 /// initial limit, so that the peer learns of the full limit before it has to wait.
 const BUSY_STREAMS: usize = 64;
 const BUSY_WINDOW: Duration = Duration::from_secs(1);
+/// How long the answer to a stream waits for the endpoint's first bytes. It is far below any client's deadline.
+const RESPONSE_WAIT: Duration = Duration::from_millis(10);
 
 /// Serves every stream that the peer opens on a tunnel, until the tunnel is closed.
 pub async fn serve_all(context: &Context, tunnel: &Arc<Tunnel>) {
+    let context = Arc::new(context.clone());
     let mut is_busy = false;
     let mut window_start = Instant::now();
     let mut begun = 0;
@@ -52,12 +56,12 @@ pub async fn serve_all(context: &Context, tunnel: &Arc<Tunnel>) {
             is_busy = true;
             tunnel.connection.permit_all_streams();
         }
-        tokio::spawn(serve(context.clone(), tunnel.clone(), halves));
+        tokio::spawn(serve(Arc::clone(&context), tunnel.clone(), halves));
     }
 }
 
 /// Serves one stream from its header to its end.
-async fn serve(context: Context, tunnel: Arc<Tunnel>, halves: Halves) {
+async fn serve(context: Arc<Context>, tunnel: Arc<Tunnel>, halves: Halves) {
     let (stream, header) = match Stream::read_header(&tunnel, halves).await {
         Ok(opened) => opened,
         Err(error) => {
@@ -108,7 +112,7 @@ async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
         Err(refused) => return turn_away(context, stream, refused).await,
     };
     count(context, &tunnel, "accepted");
-    stream.accept(accept).await;
+    accept_with_response(&mut stream, accept, &tcp).await;
     let withdrawn = async { std::io::Error::other(export_withdrawn(context, &service, cluster).await) };
     let open = context.metrics.open_streams.with_label_values(&["in", cluster.as_str()]);
     open.inc();
@@ -117,6 +121,20 @@ async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
     }
     open.dec();
     drop(guard);
+}
+
+/// Passes the ClientHello on before it accepts the stream, so that the answer shares a packet with the ServerHello. The
+/// client needs both to go on.
+async fn accept_with_response(stream: &mut Stream, accept: Accept, endpoint: &TcpStream) {
+    // After an error the bytes stay, and the pipe fails to write them.
+    let passed = if stream.unread.is_empty() { 0 } else { endpoint.try_write(&stream.unread).unwrap_or(0) };
+    stream.unread.advance(passed);
+    if passed > 0 {
+        let _ = tokio::time::timeout(RESPONSE_WAIT, endpoint.readable()).await;
+    }
+    stream.accept(accept).await;
+    // The answer states the first window, so no credit may precede it.
+    stream.grants.on_consumed(&stream.tunnel, passed);
 }
 
 /// Ends when a service is no longer exported to a cluster, and returns that as a sentence.

@@ -9,6 +9,7 @@ mod udp;
 
 use std::{
     net::IpAddr,
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -32,7 +33,6 @@ use crate::{
     open_stream::{self, Destination, OpenedStream},
     path_updates, pipe,
     refusal::{reason_name, refuse},
-    transport::tcp::prepare_local,
     tunnel::Tunnel,
     workers,
 };
@@ -44,17 +44,18 @@ const FORBIDDEN_GRACE: Duration = Duration::from_secs(2);
 
 /// Accepts connections until it is dropped. During a drain they are refused with that reason.
 pub async fn accept_all(context: Context, listener: TcpListener) {
+    // A clone of the context itself would count dozens of references that all workers share.
+    let context = Arc::new(context);
     loop {
         let (tcp, from) = listen::accept(&listener).await;
         let slot = context.limits.local_pending.acquire(from.ip());
-        let context = context.clone();
+        let context = Arc::clone(&context);
         tokio::spawn(async move { serve(&context, tcp, from.ip(), slot).await });
     }
 }
 
-async fn serve(context: &Context, mut tcp: TcpStream, from: IpAddr, slot: Slot) {
+async fn serve(context: &Arc<Context>, mut tcp: TcpStream, from: IpAddr, slot: Slot) {
     let count_rejected = |reason| context.metrics.rejected_connections.with_label_values(&[reason]).inc();
-    let _ = prepare_local(&tcp);
     let mut buffer = BytesMut::with_capacity(4096);
     let first = slot.unless_evicted(frame_reader::first(&mut tcp, &mut buffer)).await;
     let (kind, bytes) = match first {
@@ -116,7 +117,7 @@ fn verify(context: &Context, kind: Kind, bytes: Bytes) -> Result<VerifiedHeader,
 }
 
 async fn serve_stream(
-    context: &Context,
+    context: &Arc<Context>,
     tcp: TcpStream,
     signed: VerifiedHeader,
     first: BytesMut,
@@ -144,7 +145,7 @@ async fn serve_stream(
             context.metrics.answer_seconds.with_label_values(&[cluster]).observe(began.elapsed().as_secs_f64());
             let worker = opened.stream.tunnel.worker.clone();
             match workers::move_to(&worker, tcp) {
-                Ok(tcp) => drop(worker.spawn(forward(context.clone(), tcp, opened, destination.service, permit))),
+                Ok(tcp) => drop(worker.spawn(forward(Arc::clone(context), tcp, opened, destination.service, permit))),
                 Err(error) => context.record_broken_stream("out", &opened.stream.tunnel, &error),
             }
         }
@@ -190,7 +191,7 @@ fn destination(context: &Context, signed: VerifiedHeader) -> Result<Destination,
 
 /// Carries an open stream. It has a task of its own on the worker of its tunnel.
 async fn forward(
-    context: Context,
+    context: Arc<Context>,
     tcp: TcpStream,
     opened: OpenedStream,
     service: ServiceName,

@@ -3,6 +3,7 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
+    os::fd::AsFd,
 };
 
 use isthmus_runtime::keepalive;
@@ -76,16 +77,34 @@ pub fn lacks_bbr(tcp: &TcpStream) -> bool {
 /// # Errors
 /// If the connection is closed already.
 pub fn prepare_local(tcp: &TcpStream) -> io::Result<()> {
+    set_local_options(tcp)
+}
+
+/// Sets the options for the sidecars of this cluster. The connections of a listener inherit them.
+pub(crate) fn set_local_options(tcp: &impl AsFd) -> io::Result<()> {
     let socket = SockRef::from(tcp);
     socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
     socket.set_recv_buffer_size(LOCAL_RECEIVE_BUFFER)?;
     keepalive::enable(tcp);
-    tcp.set_nodelay(true)
+    socket.set_tcp_nodelay(true)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn local_connections_inherit_their_options() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        set_local_options(&listener).unwrap();
+        let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        prepare_local(&dialled).unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        let socket = SockRef::from(&accepted);
+        assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
+        assert_eq!(socket.tcp_notsent_lowat().unwrap(), MAX_UNSENT);
+        assert_eq!(socket.recv_buffer_size().unwrap(), SockRef::from(&dialled).recv_buffer_size().unwrap());
+    }
 
     #[tokio::test]
     async fn the_congestion_control_of_a_connection_is_read_back() {

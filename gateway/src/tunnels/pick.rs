@@ -24,10 +24,18 @@ pub struct Pick {
     pub has_alternative: bool,
 }
 
+/// Orders tunnels by their streams. Those on another worker count twice, because a stream wakes a thread three times to
+/// get there. An idle worker still gets the next stream, so a few heavy ones use all cores.
+fn load(tunnel: &Tunnel) -> (usize, bool) {
+    let is_elsewhere = !workers::is_current(&tunnel.worker);
+    let weight = if is_elsewhere { 2 } else { 1 };
+    (tunnel.streams() * weight, is_elsewhere)
+}
+
 impl Tunnels {
     /// Selects the tunnel for a new stream among those that `is_allowed` accepts and that are not in `tried`. Preferred
-    /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the fewest
-    /// streams, then those of the calling worker; ties are broken at random. A suspect tunnel is selected only if
+    /// are tunnels that answer and do not drain, and lead to a gateway that was not tried, then those with the least
+    /// load; ties are broken at random. A suspect tunnel is selected only if
     /// `accepts_suspect` is true and the path is not lost.
     #[must_use]
     pub fn pick(
@@ -63,8 +71,7 @@ impl Tunnels {
             let was_tried = tried.iter().any(|other| other.peer.name == tunnel.peer.name);
             let detour = tunnel.info.via().map(|_| tunnel.rtt_us() / TRANSIT_RTT_STEP_US);
             let fitness = (tunnel.is_draining(), *health, tunnel.is_marked_suspect());
-            let load = (tunnel.streams(), !workers::is_current(&tunnel.worker));
-            (fitness, was_tried, detour, !tunnel.is_preferred_for(zone), load, fastrand::u32(..))
+            (fitness, was_tried, detour, !tunnel.is_preferred_for(zone), load(tunnel), fastrand::u32(..))
         })?;
         Some(Pick { tunnel: Arc::clone(best), has_alternative: candidates.len() > 1 })
     }

@@ -54,6 +54,19 @@ async fn a_stream_is_answered_before_its_first_byte_and_carries_bytes_in_both_di
 }
 
 #[tokio::test]
+async fn a_stream_is_answered_also_if_its_endpoint_stays_silent() {
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = [("reviews-1", silent.local_addr().unwrap())];
+    let (east, _west, east_gateway, _west_gateway) = mesh(Consumers::All, &endpoints).await;
+    let mut call = call(&east, east_gateway.local, &header("west"), b"client hello").await;
+    assert_eq!(call.outcome(), "accepted");
+    call.tcp.shutdown().await.unwrap();
+    let mut received = Vec::new();
+    silent.accept().await.unwrap().0.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received, b"client hello");
+}
+
+#[tokio::test]
 async fn each_refusal_has_its_reason() {
     let only_north = Consumers::Clusters(vec!["north".parse().unwrap()]);
     let (east, west, east_gateway, west_gateway) = mesh(only_north, &[("dead", NO_MEMBER)]).await;
