@@ -100,6 +100,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
         if overhead_reported_at.elapsed() >= OVERHEAD_INTERVAL {
             overhead_reported_at = Instant::now();
             transfers.extend(take_overhead(&context.tunnels.all(), &context.current_zone()));
+            expire_series(&context);
         }
         send(Report {
             paths: path_reports(&context, &mut reported_bytes, Instant::now()),
@@ -109,6 +110,11 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
             ..Report::default()
         });
     }
+}
+
+fn expire_series(context: &Context) {
+    let snapshot = context.snapshots.current();
+    context.transfers.expire_series(&context.metrics, |name| snapshot.services.get(name).is_some(), Instant::now());
 }
 
 /// Returns false if only round trips and late answers differ. Among many clusters they do so all the time, and each report

@@ -3,14 +3,15 @@
 //! Only the caller's gateway counts a stream, in both directions, so the reports of all clusters add up.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::{Duration, Instant},
 };
 
-use isthmus_core::name::{ClusterName, SpiffeId};
+use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_wire::{feed::TransferReport, tunnel::Header};
 use parking_lot::Mutex;
 
@@ -20,6 +21,10 @@ use crate::{metrics::Metrics, tunnel::Tunnel};
 const MAX_NAMED: usize = 4_000;
 /// The most triples of caller, service and cluster that get series of their own in the metrics.
 const MAX_SERIES: usize = 1_000;
+/// A series without bytes is removed after this time, which makes room for new names.
+const SERIES_IDLE_TIME: Duration = Duration::from_secs(3600);
+/// The same for a service that no longer exists. It leaves time for a last scrape.
+const DELETED_IDLE_TIME: Duration = Duration::from_secs(60);
 /// Stands for the callers and services beyond these limits.
 const OTHER: &str = "other";
 
@@ -31,6 +36,15 @@ struct Names {
 }
 
 impl Names {
+    fn labels<'a>(&'a self, way: &'a str) -> [&'a str; 4] {
+        [&self.caller, &self.service, self.cluster.as_str(), way]
+    }
+
+    fn service_name(&self) -> Option<ServiceName> {
+        let (namespace, name) = self.service.split_once('/')?;
+        ServiceName::new(namespace, name).ok()
+    }
+
     fn without_ends(&self) -> Self {
         Self { caller: OTHER.into(), service: OTHER.into(), cluster: self.cluster.clone() }
     }
@@ -78,8 +92,8 @@ impl Meter {
 #[derive(Debug, Default)]
 pub struct Transfers {
     counters: Mutex<HashMap<(Names, Crossings), Arc<Counters>>>,
-    /// The names that the metrics have.
-    series: Mutex<HashSet<Names>>,
+    /// The names that the metrics have, and when each last had bytes.
+    series: Mutex<HashMap<Names, Instant>>,
 }
 
 impl Transfers {
@@ -137,16 +151,31 @@ impl Transfers {
         reports.collect()
     }
 
+    /// Removes the series that have been idle for long.
+    pub(crate) fn expire_series(&self, metrics: &Metrics, exists: impl Fn(&ServiceName) -> bool, now: Instant) {
+        self.series.lock().retain(|names, used_at| {
+            // The series `other` is shared with names that are not listed here.
+            let Some(service) = names.service_name() else { return true };
+            let limit = if exists(&service) { SERIES_IDLE_TIME } else { DELETED_IDLE_TIME };
+            if now.saturating_duration_since(*used_at) < limit {
+                return true;
+            }
+            for way in ["sent", "received"] {
+                let _ = metrics.caller_bytes.remove_label_values(&names.labels(way));
+            }
+            false
+        });
+    }
+
     fn export(&self, mut names: Names, report: &TransferReport, metrics: &Metrics) {
         let mut series = self.series.lock();
-        if series.len() < MAX_SERIES {
-            series.insert(names.clone());
-        } else if !series.contains(&names) {
+        if series.len() < MAX_SERIES || series.contains_key(&names) {
+            series.insert(names.clone(), Instant::now());
+        } else {
             names = names.without_ends();
         }
         for (way, bytes) in [("sent", report.sent), ("received", report.received)] {
-            let labels = [names.caller.as_str(), names.service.as_str(), names.cluster.as_str(), way];
-            metrics.caller_bytes.with_label_values(&labels).inc_by(bytes);
+            metrics.caller_bytes.with_label_values(&names.labels(way)).inc_by(bytes);
         }
         for (side, crosses) in [("caller", report.crosses_at_caller), ("server", report.crosses_at_server)] {
             let zone = crosses.map_or("unknown", |crosses| if crosses { "other" } else { "same" });
@@ -173,7 +202,25 @@ pub(crate) fn take_overhead(tunnels: &[Arc<Tunnel>], own_zone: &str) -> Vec<Tran
 
 #[cfg(test)]
 mod tests {
+    use prometheus::core::Collector;
+
     use super::*;
+
+    #[test]
+    fn idle_series_are_removed_and_those_of_deleted_services_sooner() {
+        let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
+        let transfers = Transfers::default();
+        for service in ["shop/cart", "shop/deleted"] {
+            let names = Names { caller: "shop/web".into(), service: service.into(), cluster: "west".parse().unwrap() };
+            transfers.meter_of(names, Crossings::default()).add_sent(1);
+        }
+        transfers.take(&metrics);
+        for (idle, left) in [(Duration::ZERO, 4), (DELETED_IDLE_TIME, 2), (SERIES_IDLE_TIME, 0)] {
+            transfers.expire_series(&metrics, |service| service.name() == "cart", Instant::now() + idle);
+            assert_eq!(metrics.caller_bytes.collect()[0].get_metric().len(), left);
+        }
+        assert!(transfers.series.lock().is_empty());
+    }
 
     #[test]
     fn names_are_limited_and_no_byte_is_lost_or_reported_twice() {

@@ -36,6 +36,7 @@ metric_catalog! {
     /// Bytes of streams that were `sent` or `received` on tunnels.
     BYTES: IntCounterVec = "isthmus_gateway_bytes_total" { direction, cluster, way };
     /// Bytes that local callers have `sent` or `received`. Beyond 1,000 combinations, caller and service are `other`.
+    /// A series is removed after an idle hour, or an idle minute if its service is deleted.
     CALLER_BYTES: IntCounterVec = "isthmus_gateway_caller_bytes_total" { caller, destination_service, cluster, way };
     /// The same bytes, by whether the gateway of the `caller` or the `server` is in the `same` zone as the pod, in an
     /// `other` zone, or in an `unknown` zone.
