@@ -18,10 +18,10 @@ use open_connections::{OpenConnections, StreamLoad, StreamResult};
 
 /// Timeout for everything that must happen eventually.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Requests per second; an unoptimised build cannot handle more on two cores.
-const RATE: u32 = if cfg!(debug_assertions) { 100 } else { 500 };
+/// Requests per second. An unoptimised build must leave two slow cores time for the handshakes after a failure.
+const RATE: u32 = if cfg!(debug_assertions) { 50 } else { 500 };
 /// POST requests and new streams per second.
-const LOW_RATE: u32 = if cfg!(debug_assertions) { 20 } else { 50 };
+const LOW_RATE: u32 = if cfg!(debug_assertions) { 10 } else { 50 };
 /// In an unoptimised build, handshakes and hops take about ten times as long.
 const DEBUG_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
 /// New streams must be established within this time, in addition to the latency of the control load.
