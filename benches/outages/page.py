@@ -56,7 +56,7 @@ Unless a situation says otherwise, each cluster can serve 120 requests a second,
 | Isthmus | A mesh of `isthmus up` with its sidecars and gateways. A service has a Service and a ServiceExport, and no policy |
 | Isthmus, whenFull | The same, with a FailoverPolicy that says only `whenFull: Fail`. It runs where all clusters are full, and \
 its score takes the other situations from Isthmus without a policy |
-| Baseline | A mesh of an earlier build of Isthmus, without a policy |
+| Baseline | A mesh of an earlier build of Isthmus, without a policy. It runs only with `--baseline` |
 | Envoy flat | `LEAST_REQUEST` over all pods, without localities or retries. Each caller has its own upstream cluster, and calls \
 the pods directly |
 | Envoy tuned | The same, with priorities for the zone, the cluster and each other cluster. Outlier detection ejects a pod for \
