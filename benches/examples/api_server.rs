@@ -70,7 +70,9 @@ fn main() -> Result<()> {
     let admin = Target { address: mesh.address_of("control", ports::ADMIN), host: "localhost".into() };
     let count = arguments.services;
     let cpu = cpu_of_change(&mut control, &admin, |number| {
-        let patch = json!([{"op": "replace", "path": "/spec/ports/0/port", "value": 8000 + number}]);
+        // The last edit restores port 80. Otherwise the next run would add it a second time.
+        let port = 80 + CHANGES - 1 - number;
+        let patch = json!([{"op": "replace", "path": "/spec/ports/0/port", "value": port}]);
         arguments.kubectl(&format!("-n bench patch service s1 --type json -p {patch}"), &[])
     })?;
     println!("| one Service edited among {count} | {cpu:.1?} of CPU |");

@@ -10,7 +10,7 @@ FORMAT = 1
 # A frequent lag of a quarter of a request's work changes queues. Rare pauses of 100 ms, which virtual machines have, do not.
 MAX_LAG_P95_MS = 50
 MAX_LAG_MS = 500
-MAX_CPU_PERCENT = 90
+MAX_CPU_PERCENT = 85
 
 
 @dataclass(frozen=True)
