@@ -1,6 +1,7 @@
 //! Verifies the certificate chain of a peer against the roots of its own trust domain only.
 
 use std::{
+    cell::Cell,
     sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
@@ -13,14 +14,12 @@ use rustls::{
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage, VerifiedPath};
 
 use super::{AllowedPeers, ClientAuth, PeerRefused, signature_cache};
 use crate::{certificate, identity::Identity, spiffe::only_uri_name, trust::TrustRoots};
 
-/// id-kp-serverAuth and id-kp-clientAuth (RFC 5280, 4.2.1.12). A leaf must name the use. An authority seldom names any,
-/// but is restricted to those that it names.
+/// id-kp-serverAuth and id-kp-clientAuth (RFC 5280, 4.2.1.12).
 const SERVER_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 1];
 const CLIENT_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 2];
 
@@ -94,18 +93,15 @@ pub(super) fn verify(
     if anchors.is_empty() {
         return Err(PeerRefused::UnknownDomain { id, domain });
     }
-    let usage = KeyUsage::required_if_present(match side {
-        Side::Server => SERVER_AUTH,
-        Side::Client => CLIENT_AUTH,
-    });
     let in_force = |path: &VerifiedPath<'_>| match roots.expiry(&domain, path.anchor()) {
         Some(not_after) if now > not_after => Err(webpki::Error::CertExpired { time: now, not_after }),
         _ => Ok(()),
     };
     let algorithms = signature_cache::algorithms();
     let latest = now.as_secs().saturating_add(certificate::CLOCK_TOLERANCE.as_secs());
-    let verify_at =
-        |time| entity.verify_for_usage(algorithms, anchors, rest, time, usage, None, Some(&in_force)).map(drop);
+    let verify_at = |time| {
+        entity.verify_for_usage(algorithms, anchors, rest, time, ChainUsage::new(side), None, Some(&in_force)).map(drop)
+    };
     let verified = match verify_at(now) {
         // Only the start of the validity is tolerant. What has expired by now has also expired then.
         Err(webpki::Error::CertNotValidYet { not_before, .. }) if not_before.as_secs() <= latest => {
@@ -114,22 +110,40 @@ pub(super) fn verify(
         verified => verified,
     };
     match verified {
-        Ok(()) if allows_usage(leaf, side) => {
-            roots.check_revocation(&id, [leaf].into_iter().chain(rest), None).map(|()| id)
+        Ok(()) => roots.check_revocation(&id, [leaf].into_iter().chain(rest), None).map(|()| id),
+        Err(webpki::Error::RequiredEkuNotFoundContext(_)) => {
+            Err(PeerRefused::Unusable { id, reason: format!("it or its authority is not meant for a {side:?} of TLS") })
         }
-        Ok(()) => Err(PeerRefused::Unusable { id, reason: format!("it is not meant for a {side:?} of TLS") }),
         Err(error) => Err(explain(id, leaf, anchors.len(), error)),
     }
 }
 
-/// Returns true if the certificate names this side of TLS among its uses.
-fn allows_usage(leaf: &CertificateDer<'_>, side: Side) -> bool {
-    let Ok((_, parsed)) = X509Certificate::from_der(leaf) else { return false };
-    let uses = parsed.extended_key_usage().ok().flatten().map(|uses| match side {
-        Side::Server => uses.value.server_auth,
-        Side::Client => uses.value.client_auth,
-    });
-    uses == Some(true)
+/// Checks the extended key usage along one chain. The leaf must name the use. An authority seldom names any, but is
+/// restricted to those that it names.
+struct ChainUsage {
+    purpose: &'static [u8],
+    /// A chain is built from its leaf, so the first certificate to be checked is the leaf.
+    is_at_leaf: Cell<bool>,
+}
+
+impl ChainUsage {
+    fn new(side: Side) -> Self {
+        let purpose = match side {
+            Side::Server => SERVER_AUTH,
+            Side::Client => CLIENT_AUTH,
+        };
+        Self { purpose, is_at_leaf: Cell::new(true) }
+    }
+}
+
+impl ExtendedKeyUsageValidator for ChainUsage {
+    fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        if self.is_at_leaf.replace(false) {
+            KeyUsage::required(self.purpose).validate(purposes)
+        } else {
+            KeyUsage::required_if_present(self.purpose).validate(purposes)
+        }
+    }
 }
 
 fn explain(id: SpiffeId, leaf: &CertificateDer<'_>, roots: usize, error: webpki::Error) -> PeerRefused {

@@ -155,8 +155,17 @@ fn validity_and_usage_of_a_certificate_are_checked() {
     });
     let text = refused(&roots, early.0).to_string();
     assert!(text.contains("not valid yet") && text.contains("clock"), "{text}");
-    let unused = east.sign(&[EAST], |params| params.extended_key_usages.clear());
-    assert!(matches!(refused(&roots, unused.0), PeerRefused::Unusable { .. }));
+    // A certificate that is not valid yet is verified twice.
+    for start in [OffsetDateTime::now_utc() - hour, OffsetDateTime::now_utc() + hour / 7] {
+        for uses in [vec![], vec![rcgen::ExtendedKeyUsagePurpose::CodeSigning]] {
+            let misused = east.sign(&[EAST], |params| {
+                params.not_before = start;
+                params.extended_key_usages = uses;
+            });
+            let text = refused(&roots, misused.0).to_string();
+            assert!(text.contains("is not meant for"), "{text}");
+        }
+    }
     let garbage = rustls_pki_types::CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
     assert!(matches!(refused(&roots, garbage), PeerRefused::NotACertificate { .. }));
 }
