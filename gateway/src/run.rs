@@ -111,7 +111,7 @@ impl Gateway {
         }
         drop(entered);
         let (local, local_listeners) = workers.listen(at(ports.local))?;
-        local_listeners.iter().try_for_each(tcp::set_local_options)?;
+        local_listeners.iter().try_for_each(tcp::prepare_local_listener)?;
         let (heartbeat_sender, heartbeats) = mpsc::channel(HEARTBEAT_QUEUE);
         let (relayed_sender, relayed_tunnels) = mpsc::channel(RELAYED_QUEUE);
         Ok(Self {

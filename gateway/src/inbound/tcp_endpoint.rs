@@ -195,9 +195,10 @@ fn has_tcp_port(service: &Service, port: u16) -> bool {
 
 async fn dial(context: &Context, endpoint: &Endpoint, address: SocketAddr, port: u16) -> io::Result<TcpStream> {
     let application_port = context.snapshots.current().port_with_mtls(endpoint, port);
+    let network = Network::default();
     let mut socket = match application_port {
-        Some(port) => Box::pin(context.pod_dialer.connect(&Network::default(), address, port)).await?,
-        None => TcpStream::connect(address).await?,
+        Some(port) => Box::pin(context.pod_dialer.connect(&network, address, port)).await?,
+        None => network.socket_with_deferred_ack(address).await?.connect(address).await?,
     };
     tcp::prepare_local(&socket)?;
     if !endpoint.has_sidecar() {

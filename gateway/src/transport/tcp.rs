@@ -80,8 +80,14 @@ pub fn prepare_local(tcp: &TcpStream) -> io::Result<()> {
     set_local_options(tcp)
 }
 
-/// Sets the options for the sidecars of this cluster. The connections of a listener inherit them.
-pub(crate) fn set_local_options(tcp: &impl AsFd) -> io::Result<()> {
+/// Prepares a listener for the sidecars of this cluster. Its connections inherit the options.
+pub(crate) fn prepare_local_listener(listener: &TcpListener) -> io::Result<()> {
+    // The answer to a header acknowledges it too. Sidecars do not wait for acknowledgements before they send more.
+    SockRef::from(listener).set_tcp_quickack(false)?;
+    set_local_options(listener)
+}
+
+fn set_local_options(tcp: &impl AsFd) -> io::Result<()> {
     let socket = SockRef::from(tcp);
     socket.set_tcp_notsent_lowat(MAX_UNSENT)?;
     socket.set_recv_buffer_size(LOCAL_RECEIVE_BUFFER)?;
@@ -96,7 +102,7 @@ mod tests {
     #[tokio::test]
     async fn local_connections_inherit_their_options() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        set_local_options(&listener).unwrap();
+        prepare_local_listener(&listener).unwrap();
         let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         prepare_local(&dialled).unwrap();
         let (accepted, _) = listener.accept().await.unwrap();

@@ -104,6 +104,18 @@ impl Network {
         self.tcp_socket(to).await?.connect(to).await
     }
 
+    /// Returns a TCP socket for a caller that writes as soon as it is connected. The last packet of the TCP handshake
+    /// waits for these bytes, for up to 200 ms. That saves a packet, and the server wakes once instead of twice.
+    ///
+    /// # Errors
+    /// Fails if there is no socket.
+    pub async fn socket_with_deferred_ack(&self, to: SocketAddr) -> io::Result<TcpSocket> {
+        let socket = self.tcp_socket(to).await?;
+        #[cfg(target_os = "linux")]
+        SockRef::from(&socket).set_tcp_quickack(false)?;
+        Ok(socket)
+    }
+
     /// Returns a UDP socket at a local address.
     ///
     /// # Errors

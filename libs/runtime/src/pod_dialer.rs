@@ -36,7 +36,7 @@ impl PodDialer {
     /// Fails if neither port accepts the connection. The caller limits the time for which both may be silent.
     pub async fn connect(&self, network: &Network, proxy: SocketAddr, application_port: u16) -> io::Result<TcpStream> {
         let application = SocketAddr::new(proxy.ip(), application_port);
-        let to_proxy = network.connect(proxy);
+        let to_proxy = async { network.socket_with_deferred_ack(proxy).await?.connect(proxy).await };
         let to_application = connect_with_deferred_ack(network, application);
         let has_won = self.winners.lock().contains(&application);
         let stream = if has_won { race(to_application, to_proxy).await } else { race(to_proxy, to_application).await }?;
@@ -54,12 +54,10 @@ impl PodDialer {
     }
 }
 
-/// Holds the last packet of the TCP handshake back until the first write, for up to 200 ms. The server then has the
-/// ClientHello as soon as it has the connection. So it need not wait for silent clients, whose server may speak first.
+/// The server has the ClientHello as soon as it has the connection. So it need not wait for silent clients, whose server
+/// may speak first.
 async fn connect_with_deferred_ack(network: &Network, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = network.tcp_socket(to).await?;
-    #[cfg(target_os = "linux")]
-    SockRef::from(&socket).set_tcp_quickack(false)?;
+    let socket = network.socket_with_deferred_ack(to).await?;
     // If the attempt loses the race, it ends with a reset, and the application sees no connection.
     SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
     let stream = socket.connect(to).await?;

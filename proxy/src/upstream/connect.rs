@@ -265,7 +265,8 @@ impl Connector {
         let config = self.config(to.identities, &alpn);
         let header = self.sign_header(&to.header).ok_or(ConnectError::NoGateway)?;
         let connect_timeout = if to.header.last_resort { to.answer_timeout } else { GATEWAY_CONNECT_TIMEOUT };
-        let connecting = tokio::time::timeout(connect_timeout, self.network.connect(gateway));
+        let dialling = async { self.network.socket_with_deferred_ack(gateway).await?.connect(gateway).await };
+        let connecting = tokio::time::timeout(connect_timeout, dialling);
         let stream = connecting.await.map_err(io::Error::from).flatten().map_err(unreachable)?;
         stream.set_nodelay(true).map_err(unreachable)?;
         let (prefaced, answer) =
