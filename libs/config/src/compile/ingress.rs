@@ -4,6 +4,7 @@ mod binding;
 mod conflicts;
 pub(super) mod credentials;
 pub mod gateway_api;
+mod gateway_change;
 mod host_index;
 pub(super) mod kubernetes_ingress;
 mod proxies;

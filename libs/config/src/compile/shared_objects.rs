@@ -99,9 +99,10 @@ impl SharedObjects {
     ) -> usize {
         let has_new_config = self.mesh_config.as_ref() != Some(sources.mesh_config());
         self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
-        self.server_hosts.update(sources.objects.named(), outdated.named);
         let mut due = self.outdated_units(outdated);
-        for dependency in self.ingresses.update(sources.objects, outdated.named) {
+        let mut changed = self.server_hosts.update(sources.objects.named(), outdated.named);
+        changed.extend(self.ingresses.update(sources.objects, outdated.named));
+        for dependency in changed {
             due.extend(self.readers_of(dependency).cloned());
         }
         if self.local_cluster.as_ref() != Some(sources.local_cluster) {

@@ -25,7 +25,10 @@ use std::{
 
 pub use self::{builder::ListenersBuilder, server::MergedServer, virtual_host::VirtualHostRoutes};
 use super::route::HostTable;
-use crate::model::ingress::{Api, Ingress, Server, ServerRoutes, ServerTls};
+use crate::{
+    model::ingress::{Api, Ingress, Server, ServerRoutes, ServerTls},
+    persistent_map::PersistentMap,
+};
 
 /// The address and the port of a listener. No address stands for that of the proxy.
 pub type Address = (Option<IpAddr>, u16);
@@ -66,7 +69,7 @@ pub fn listeners(
     }
     let mut all = BTreeMap::new();
     for (address, listener) in builder.build() {
-        let servers = listener.by_position.iter().map(|server| MergedServer::clone(server)).collect();
+        let servers = listener.by_position.values().map(|server| MergedServer::clone(server)).collect();
         all.insert(address, Listener { servers, ..Arc::unwrap_or_clone(listener) });
     }
     all
@@ -82,7 +85,7 @@ pub struct Listener {
     /// Its servers, if it comes from [`listeners`]. [`ListenersBuilder`] leaves this empty, to copy no server at a change.
     pub servers: Vec<MergedServer>,
     /// A server keeps its position, so a removed server leaves an empty one until another takes its place.
-    by_position: Vec<Arc<MergedServer>>,
+    by_position: PersistentMap<usize, Arc<MergedServer>>,
     by_host: HostTable<usize>,
 }
 
@@ -95,7 +98,7 @@ impl Listener {
     #[must_use]
     pub fn server(&self, name: &str) -> Option<(usize, &MergedServer)> {
         let index = *self.by_host.get(name)?;
-        Some((index, &**self.by_position.get(index)?))
+        Some((index, &**self.by_position.get(&index)?))
     }
 
     /// Returns `namespace/name` of the Istio Gateway that takes TLS connections with this server name. Servers without TLS
@@ -112,7 +115,7 @@ impl Listener {
     /// Browsers use one connection for all names of a certificate, which may be those of other servers.
     pub fn routes(&self, handshake: Option<usize>, host: &str) -> Result<Vec<Arc<VirtualHostRoutes>>, Misdirected> {
         let best = self.server(host);
-        let Some((index, server)) = handshake.and_then(|index| Some((index, &**self.by_position.get(index)?))) else {
+        let Some((index, server)) = handshake.and_then(|index| Some((index, &**self.by_position.get(&index)?))) else {
             return Ok(best.map(|(_, server)| server.routes(host)).unwrap_or_default());
         };
         let routes = server.routes(host);

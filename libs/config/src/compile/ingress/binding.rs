@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::{
-    hash::fnv1a,
     json_size::json_size,
     model::{
         HttpMatch, HttpRoute, StreamMatch, StreamRoute,
@@ -16,6 +15,7 @@ use isthmus_core::{
 };
 
 use super::{
+    gateway_change::{server_id, spec_of},
     proxies,
     server_hosts::{ServerHosts, split_host},
     server_tls,
@@ -25,6 +25,7 @@ use crate::{
         attachments::Attachment,
         finding::Kind,
         inputs::{
+            dependencies::Dependency,
             hosts::is_exported,
             located::Located,
             named::{ISTIO_GATEWAY, ObjectId},
@@ -67,12 +68,6 @@ pub(super) fn server(index: usize, spec: &gateway::Server, tls: ServerTls) -> Se
     server
 }
 
-/// The index alone would give routes to the wrong server of a proxy that has stored only half of a change.
-fn server_id(index: usize, spec: &gateway::Server) -> u64 {
-    let host = spec.hosts.first().map_or("", String::as_str);
-    fnv1a(format!("{index} {} {} {host}", spec.bind, spec.port.number).into_bytes())
-}
-
 fn passes_through(spec: &gateway::Server) -> bool {
     spec.tls_in_use().is_some_and(|tls| tls.mode == TlsMode::Passthrough)
 }
@@ -91,7 +86,8 @@ pub(super) fn compile(
     let names = spec.gateways.iter().map(|name| gateway_name(name, located.namespace()));
     for (name, index) in names.zip(0..).filter(|(name, _)| name != MESH).collect::<BTreeMap<_, usize>>() {
         let field = format!("spec.gateways[{index}]");
-        let Some((gateway, gateway_spec)) = find_gateway(sources, &name) else {
+        let hosts = hosts_of(located);
+        let Some((gateway, gateway_spec)) = find_gateway(sources, &name, &hosts) else {
             let reason = format!("there is no Gateway {name}; create it, or write namespace/name of another one");
             output.findings.push(located.finding(Kind::NoGateway, field, reason));
             continue;
@@ -100,7 +96,7 @@ pub(super) fn compile(
         let caller = proxies::namespace(gateway_spec, gateway.namespace(), sources.own_gateways());
         let routes = virtual_service::routes(located, sources.objects, &name, &mut output.findings);
         let (http, streams) = sources.resolve(&routes, Some(caller), &mut output.findings);
-        let bound = Bound { located, hosts: hosts_of(located), http, streams };
+        let bound = Bound { located, hosts, http, streams };
         match bound.attach(gateway, gateway_spec, server_hosts) {
             Ok(attachment) => output.attachments.push(attachment),
             Err(reason) => {
@@ -111,11 +107,20 @@ pub(super) fn compile(
     }
 }
 
-fn find_gateway<'a>(sources: &SharedSources<'a>, name: &str) -> Option<(&'a Located, &'a GatewaySpec)> {
+/// The VirtualService will depend only on what the Gateway says about its `hosts`.
+fn find_gateway<'a>(
+    sources: &SharedSources<'a>,
+    name: &str,
+    hosts: &[String],
+) -> Option<(&'a Located, &'a GatewaySpec)> {
     let (namespace, name) = name.split_once('/')?;
-    let located = sources.reader.get(ISTIO_GATEWAY, namespace, name)?;
-    let Body::Gateway(spec) = &located.object.body else { return None };
-    Some((located, &**spec))
+    let id = ObjectId::new(ISTIO_GATEWAY, namespace, name);
+    sources.reader.note(Dependency::AllHosts(id.clone()));
+    let located = sources.objects.named().get(&id)?;
+    for host in hosts {
+        sources.reader.note(Dependency::ListedHost(Box::new(id.clone()), host.clone()));
+    }
+    Some((located, spec_of(located)?))
 }
 
 /// A VirtualService with its routes for one Gateway.

@@ -4,19 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_core::model::ingress::{OwnGateway, OwnGateways, TARGET_PORTS};
 
-use super::{proxies, server_hosts::split_host};
+use super::{
+    gateway_change::{GatewayChange, ServerChange, spec_of},
+    proxies,
+    server_hosts::split_host,
+};
 use crate::{
     compile::{
         finding::{Finding, Kind},
         inputs::{
             located::Located,
-            named::{ISTIO_GATEWAY, NamedChanges, NamedObjects, ObjectId},
+            named::{NamedChanges, NamedObjects, ObjectId},
         },
     },
-    resource::{
-        Body,
-        istio::gateway::{GatewaySpec, Protocol, Server, TlsMode},
-    },
+    resource::istio::gateway::{GatewaySpec, Protocol, Server, TlsMode},
 };
 
 /// A Gateway, and the index of a server in it.
@@ -43,9 +44,8 @@ impl Conflicts {
         has_new_names: bool,
     ) {
         let mut is_outdated = changes.has_moves || has_new_names;
-        for (id, before) in changes.changed.iter().filter(|(id, _)| id.kind == ISTIO_GATEWAY) {
-            self.index(id, before.as_ref(), false);
-            self.index(id, objects.get(id), true);
+        for change in GatewayChange::all(objects, changes) {
+            change.servers().for_each(|server| self.index(change.id, &server));
             is_outdated = true;
         }
         if is_outdated {
@@ -70,20 +70,20 @@ impl Conflicts {
         by_port.chain(by_host).flatten().map(|(gateway, _)| gateway).collect()
     }
 
-    fn index(&mut self, id: &ObjectId, version: Option<&Located>, is_present: bool) {
-        let Some((located, gateway)) = version.and_then(with_spec) else { return };
-        for (index, server) in gateway.servers.iter().enumerate() {
-            let port = usual_target(server.port.number);
-            let protocol = Claim { located, gateway, server, target_ports: &[] }.protocol();
-            let server_id = (id.clone(), index);
-            set_member(&mut self.by_protocol, (port, protocol), &server_id, is_present);
-            for host in &server.hosts {
-                let key = (port, split_host(host, "").1.to_ascii_lowercase());
-                if set_member(&mut self.by_host, key.clone(), &server_id, is_present) > 1 {
-                    self.contested.insert(key);
-                } else {
-                    self.contested.remove(&key);
-                }
+    fn index(&mut self, id: &ObjectId, change: &ServerChange<'_>) {
+        let server_id = (id.clone(), change.index);
+        let port = |server: &Server| usual_target(server.port.number);
+        for (version, is_present) in [(change.old, false), (change.new, true)] {
+            let Some(server) = version else { continue };
+            set_member(&mut self.by_protocol, (port(server), protocol_of(server)), &server_id, is_present);
+        }
+        for (key, is_present) in
+            change.hosts(|server, host| (port(server), split_host(host, "").1.to_ascii_lowercase()))
+        {
+            if set_member(&mut self.by_host, key.clone(), &server_id, is_present) > 1 {
+                self.contested.insert(key);
+            } else {
+                self.contested.remove(&key);
             }
         }
     }
@@ -110,8 +110,7 @@ fn set_member<K: Ord>(
 }
 
 fn with_spec(located: &Located) -> Option<(&Located, &GatewaySpec)> {
-    let Body::Gateway(spec) = &located.object.body else { return None };
-    Some((located, &**spec))
+    Some((located, spec_of(located)?))
 }
 
 /// Returns the port on which the mesh's own gateways serve a port by default.
@@ -152,9 +151,11 @@ fn report(mut gateways: Vec<(&Located, &GatewaySpec)>, own: &OwnGateways, findin
 impl<'a> Claim<'a> {
     fn problems(self, claims: &mut Claims<'a>) -> Vec<(String, String)> {
         let port = self.server.port.number;
-        let cannot_share = |first: &Self| first.protocol() != self.protocol() || self.protocol() == "TCP";
+        let own_protocol = protocol_of(self.server);
+        let cannot_share = |first: &Self| protocol_of(first.server) != own_protocol || own_protocol == "TCP";
         if let Some(first) = self.earlier(claims, String::new()).filter(cannot_share) {
-            let (owner, protocol) = (first.located.describe(), first.protocol());
+            let owner = first.located.describe();
+            let protocol = protocol_of(first.server);
             let reason =
                 format!("{owner} serves {protocol} on port {port}, so this server is left out; choose another port");
             return vec![("port".into(), reason)];
@@ -166,7 +167,7 @@ impl<'a> Claim<'a> {
             let passes = [self, first]
                 .iter()
                 .any(|it| it.server.tls_in_use().is_some_and(|tls| tls.mode == TlsMode::Passthrough));
-            let is_merged = self.protocol() == "HTTP" || passes && host.starts_with('*');
+            let is_merged = own_protocol == "HTTP" || passes && host.starts_with('*');
             if std::ptr::eq(first.server, self.server) || is_merged && std::ptr::eq(first.located, self.located) {
                 continue;
             }
@@ -188,12 +189,12 @@ impl<'a> Claim<'a> {
         others.extend(first.is_none().then_some(self));
         first
     }
+}
 
-    fn protocol(self) -> &'static str {
-        match self.server.port.protocol {
-            Protocol::Http | Protocol::GrpcWeb => "HTTP",
-            Protocol::Https | Protocol::Tls => "TLS",
-            Protocol::Tcp | Protocol::Unsupported => "TCP",
-        }
+fn protocol_of(server: &Server) -> &'static str {
+    match server.port.protocol {
+        Protocol::Http | Protocol::GrpcWeb => "HTTP",
+        Protocol::Https | Protocol::Tls => "TLS",
+        Protocol::Tcp | Protocol::Unsupported => "TCP",
     }
 }

@@ -1,11 +1,14 @@
 //! The hosts of the servers of Istio's Gateways. A Gateway may list thousands, of which a VirtualService needs few.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::host_index::{HostIndex, suffixes};
-use crate::{
-    compile::inputs::named::{ISTIO_GATEWAY, NamedChanges, NamedObjects, ObjectId},
-    resource::Body,
+use super::{
+    gateway_change::GatewayChange,
+    host_index::{HostIndex, suffixes},
+};
+use crate::compile::inputs::{
+    dependencies::Dependency,
+    named::{NamedChanges, NamedObjects, ObjectId},
 };
 
 /// A server that lists a host.
@@ -24,17 +27,42 @@ pub(crate) struct ServerHosts {
 }
 
 impl ServerHosts {
-    pub(crate) fn update(&mut self, objects: &NamedObjects, changes: &NamedChanges) {
-        for id in changes.changed.keys().filter(|id| id.kind == ISTIO_GATEWAY) {
-            self.by_gateway.remove(id);
-            let Some(Body::Gateway(gateway)) = objects.get(id).map(|located| &located.object.body) else { continue };
-            let index = self.by_gateway.entry(id.clone()).or_default();
-            for (server, spec) in gateway.servers.iter().enumerate() {
-                for (namespace, host) in spec.hosts.iter().map(|text| split_host(text, &id.namespace)) {
-                    index.set(&host.to_ascii_lowercase(), Listing { server, namespace: namespace.into() }, true);
-                }
+    /// Returns what has changed for VirtualServices.
+    pub(crate) fn update(&mut self, objects: &NamedObjects, changes: &NamedChanges) -> Vec<Dependency> {
+        let mut outdated = vec![];
+        for change in GatewayChange::all(objects, changes) {
+            let hosts = self.apply(&change);
+            if objects.get(change.id).is_none() {
+                self.by_gateway.remove(change.id);
+            }
+            if change.has_other_proxies() || hosts.iter().any(|host| host.starts_with('*')) {
+                outdated.push(Dependency::AllHosts(change.id.clone()));
+                continue;
+            }
+            let domains: BTreeSet<_> = hosts.iter().flat_map(|host| suffixes(host)).collect();
+            let wildcards = domains.into_iter().map(|suffix| format!("*{suffix}"));
+            for host in wildcards.chain(hosts.iter().cloned()) {
+                outdated.push(Dependency::ListedHost(Box::new(change.id.clone()), host));
             }
         }
+        outdated
+    }
+
+    /// Returns the hosts whose servers have changed.
+    fn apply(&mut self, change: &GatewayChange<'_>) -> Vec<String> {
+        let index = self.by_gateway.entry(change.id.clone()).or_default();
+        let mut changed = vec![];
+        for server in change.servers() {
+            let hosts = server.hosts(|_, text| {
+                let (namespace, host) = split_host(text, &change.id.namespace);
+                (host.to_ascii_lowercase(), namespace)
+            });
+            for ((host, namespace), is_present) in hosts {
+                index.set(&host, Listing { server: server.index, namespace: namespace.into() }, is_present);
+                changed.push(host);
+            }
+        }
+        changed
     }
 
     /// Returns what each server exposes of the `hosts` of a VirtualService in `namespace`, by the index of the server. Of

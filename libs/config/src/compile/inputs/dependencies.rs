@@ -28,6 +28,10 @@ pub(crate) enum Dependency {
     Selectors(SelectedLabel),
     /// Some workloads of a namespace.
     Workloads(Arc<str>),
+    /// What concerns all VirtualServices of an Istio Gateway: that it exists, its selector, and its servers for wildcards.
+    AllHosts(ObjectId),
+    /// The servers of an Istio Gateway that list a host, or any host under a wildcard.
+    ListedHost(Box<ObjectId>, String),
     /// The Gateways whose routes lead to a service.
     Callers(ServiceName),
     /// Which classes of Ingresses the mesh serves, and whether these Ingresses share one resource.

@@ -18,6 +18,7 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use crate::compile::support::{Cluster, DETAILS, yaml};
 
 const HOSTS: [&str; 3] = ["a.test", "b.test", "*.test"];
+const PLAIN: &str = "port: {number: 80, protocol: HTTP}";
 const BACKEND: &str = "{service: {name: details, port: {number: 9080}}}";
 
 fn gateway(name: &str, port: u16, host: &str, secret: Option<&str>) -> String {
@@ -159,6 +160,49 @@ fn a_virtual_service_gets_its_hosts_from_a_gateway_that_lists_many() {
     }
 }
 
+/// Returns the Gateway `edge` with servers, each given by its other fields and its hosts.
+fn listing_gateway(servers: &[(&str, Vec<&str>)]) -> String {
+    let servers: Vec<_> = servers.iter().map(|(fields, hosts)| format!("{{{fields}, hosts: {hosts:?}}}")).collect();
+    let spec = format!("{{selector: {{istio: ingressgateway}}, servers: [{}]}}", servers.join(", "));
+    format!(
+        "{{apiVersion: networking.istio.io/v1, kind: Gateway, metadata: {{name: edge, namespace: bookinfo}}, spec: {spec}}}"
+    )
+}
+
+#[test]
+fn one_more_listed_host_or_server_leaves_the_routes_of_other_hosts_alone() {
+    let listed = (PLAIN, vec!["a.test"]);
+    for servers in [vec![(PLAIN, vec!["a.test", "b.test"])], vec![listed.clone(), (PLAIN, vec!["b.test"])]] {
+        let mut cluster = cluster(40, |name| vec![virtual_service(name, "edge", "a.test", "/")]);
+        cluster.set_file("own", &virtual_service("own", "edge", "b.test", "/"));
+        cluster.set_file("edge", &listing_gateway(std::slice::from_ref(&listed)));
+        let first = cluster.compile_next(Compilation::default());
+        let old = first.compiled.resources.clone();
+        let mut builder = ListenersBuilder::default();
+        follow(&mut builder, &Resources::default(), &old);
+        let table = builder.build()[&(None, 80)].routes(None, "a.test").unwrap().remove(0);
+
+        cluster.set_file("edge", &listing_gateway(&servers));
+        let next = cluster.compile_next(first);
+        assert_eq!(next.compiled_objects, 2);
+        follow(&mut builder, &old, &next.compiled.resources);
+        let listener = &builder.build()[&(None, 80)];
+        assert!(Arc::ptr_eq(&table, &listener.routes(None, "a.test").unwrap()[0]));
+        assert_eq!(listener.routes(None, "b.test").unwrap().len(), 1);
+    }
+}
+
+/// Returns versions of the Gateway `edge`, many of which differ only in their hosts.
+fn listing_edit() -> impl Strategy<Value = String> {
+    let redirecting = "port: {number: 80, protocol: HTTP}, tls: {httpsRedirect: true}";
+    let secure = "port: {number: 443, protocol: HTTPS}, tls: {mode: SIMPLE, credentialName: key}";
+    let first_host = prop_oneof![4 => Just("a.other"), 1 => Just("a.test")];
+    let hosts = vec(select(vec!["a.test", "A.test", "./a.test", "b.test", "shop/b.test", "c.test", "*.test"]), 0..3);
+    let server = (select(vec![PLAIN, redirecting, secure]), first_host, hosts)
+        .prop_map(|(fields, first, others)| (fields, [vec![first], others].concat()));
+    vec(server, 1..3).prop_map(|servers| listing_gateway(&servers))
+}
+
 /// Returns the name of a file and its new text.
 fn edit() -> impl Strategy<Value = (String, String)> {
     let choices = (0..11, 0..3, select(HOSTS.to_vec()), select(vec!["/", "/a", "/a/b"]), 80..82_u16, 0..4);
@@ -244,6 +288,7 @@ fn describe(listener: &Listener) -> Vec<String> {
             lines.extend(find_stream(&routes, &connection).map(|route| format!("{host} {}", route.origin)));
         }
         for found in listener.routes(None, host).unwrap() {
+            lines.push(format!("{host} is redirected: {}", found.https_redirect));
             lines.extend(found.table.routes().iter().map(|route| format!("{host} {}", route.origin)));
         }
     }
@@ -255,27 +300,42 @@ fn describe_joined(resources: &Resources) -> BTreeMap<Address, Vec<String>> {
     whole.iter().map(|(at, one)| (*at, describe(one))).collect()
 }
 
+/// Asserts after each edit that the compiler and a proxy that follow the changes agree with those that start anew.
+fn assert_follows(mut cluster: Cluster, edits: impl IntoIterator<Item = (String, String)>) {
+    let mut compilation = Compilation::default();
+    let mut builder = ListenersBuilder::default();
+    for (file, text) in edits {
+        cluster.set_file(&file, &text);
+        let old = compilation.compiled.resources.clone();
+        compilation = cluster.compile_next(compilation);
+        assert_eq!(compilation.compiled, cluster.compile());
+        follow(&mut builder, &old, &compilation.compiled.resources);
+        let followed: BTreeMap<_, _> = builder.build().iter().map(|(at, one)| (*at, describe(one))).collect();
+        assert_eq!(followed, describe_joined(&compilation.compiled.resources));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
     fn a_proxy_that_follows_changes_routes_as_one_that_gets_whole_gateways(edits in vec(edit(), 1..24)) {
         // One more object gives the routes of a Gateway resources of their own.
-        let mut cluster = cluster(16, |name| {
+        let cluster = cluster(16, |name| {
             let http = [virtual_service(name, "edge", "a.test", "/a"), http_route(name, "a.test", "/a")];
             [http, [tls_virtual_service(name, "a.test"), tls_route(name, "a.test")]].concat()
         });
-        let mut compilation = Compilation::default();
-        let mut builder = ListenersBuilder::default();
-        for (file, text) in edits {
-            cluster.set_file(&file, &text);
-            let old = compilation.compiled.resources.clone();
-            compilation = cluster.compile_next(compilation);
-            prop_assert_eq!(&compilation.compiled, &cluster.compile());
-            follow(&mut builder, &old, &compilation.compiled.resources);
-            let followed: BTreeMap<_, _> = builder.build().iter().map(|(at, one)| (*at, describe(one))).collect();
-            prop_assert_eq!(followed, describe_joined(&compilation.compiled.resources));
+        assert_follows(cluster, edits);
+    }
+
+    #[test]
+    fn edits_of_listed_hosts_reach_all_that_they_concern(edits in vec(listing_edit(), 1..24)) {
+        let mut cluster = cluster(17, |name| vec![virtual_service(name, "edge", "a.other", "/")]);
+        cluster.set_file("key", &secret("key"));
+        for (name, host) in [("a", "a.test"), ("b", "b.test"), ("wildcard", "*.test")] {
+            cluster.set_file(name, &virtual_service(name, "edge", host, "/a"));
         }
+        assert_follows(cluster, edits.into_iter().map(|text| ("edge".to_owned(), text)));
     }
 
     #[test]

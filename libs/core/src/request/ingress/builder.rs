@@ -37,6 +37,8 @@ struct KnownServer {
     order: ServerOrder,
     /// The routes that the Gateway's own resource has.
     sources: Vec<Arc<RouteSource>>,
+    /// See [`settings_of`].
+    settings: Option<Box<Server>>,
 }
 
 struct KnownObject {
@@ -46,32 +48,56 @@ struct KnownObject {
 }
 
 impl ListenersBuilder {
-    /// Adds or replaces a Gateway. `target_port` maps the port of a server.
+    /// Adds or replaces a Gateway. `target_port` maps the port of a server. A server that differs only in its hosts keeps
+    /// its routes.
     pub fn set_gateway(&mut self, gateway: &Ingress, target_port: impl Fn(u16) -> u16) {
         let key = gateway.key();
-        self.remove_gateway(&key);
         let precedence = Arc::new((gateway.created_ms, [gateway.namespace.clone(), gateway.name.clone(), key.clone()]));
-        let mut servers = Vec::with_capacity(gateway.servers.len());
+        let address_of = |server: &Server| (server.bind, target_port(server.port));
+        let stays = |known: &KnownServer| {
+            let (known_precedence, index) = &known.order;
+            let Some(server) = gateway.servers.get(*index) else { return false };
+            *known_precedence == precedence
+                && known.address == address_of(server)
+                && known.settings.is_some()
+                && known.settings == settings_of(server)
+        };
+        let (mut servers, gone): (Vec<_>, _) = self.gateways.remove(&key).into_iter().flatten().partition(stays);
+        self.remove_servers(&key, gone);
+        let kept: BTreeSet<_> = servers.iter().map(|known| known.order.1).collect();
+        let mut added = vec![];
         for (index, server) in gateway.servers.iter().enumerate() {
-            let address = (server.bind, target_port(server.port));
+            let address = address_of(server);
             let protocol = Protocol::of(server);
             let order = (Arc::clone(&precedence), index);
             let port = self.ports.entry((address, protocol)).or_insert_with(|| PortBuilder::new(protocol));
-            let position = port.add_server(order.clone(), gateway, server);
-            if protocol == Protocol::Tls {
-                self.changed_tls_servers.insert((address, position));
+            if !kept.contains(&index) {
+                let position = port.add_server(order.clone(), gateway, server);
+                if protocol == Protocol::Tls {
+                    self.changed_tls_servers.insert((address, position));
+                }
+                let sources = own_sources(server);
+                let settings = settings_of(server);
+                added.push(KnownServer { id: server.id, address, protocol, order: order.clone(), sources, settings });
             }
-            servers.push(KnownServer { id: server.id, address, protocol, order, sources: own_sources(server) });
+            port.set_hosts(&order, &server.hosts);
         }
+        added.sort_by_key(|server| server.id);
+        self.edit_all_routes(&key, &added, PortBuilder::add_routes);
+        servers.append(&mut added);
         servers.sort_by_key(|server| server.id);
-        self.edit_all_routes(&key, &servers, PortBuilder::add_routes);
+        servers.shrink_to_fit();
         self.gateways.insert(key, servers);
     }
 
     /// Removes the Gateway with a key, if there is one.
     pub fn remove_gateway(&mut self, key: &str) {
-        let Some(servers) = self.gateways.remove(key) else { return };
-        self.edit_all_routes(key, &servers, PortBuilder::remove_routes);
+        let servers = self.gateways.remove(key).unwrap_or_default();
+        self.remove_servers(key, servers);
+    }
+
+    fn remove_servers(&mut self, gateway: &str, servers: Vec<KnownServer>) {
+        self.edit_all_routes(gateway, &servers, PortBuilder::remove_routes);
         for KnownServer { address, protocol, order, .. } in servers {
             let position = self.ports.get_mut(&(address, protocol)).and_then(|port| port.remove_server(&order));
             if let Some(position) = position.filter(|_| protocol == Protocol::Tls) {
@@ -144,6 +170,9 @@ impl ListenersBuilder {
     }
 
     fn edit_all_routes(&mut self, gateway: &str, servers: &[KnownServer], edit: Edit) {
+        if servers.is_empty() {
+            return;
+        }
         for server in servers {
             let Some(port) = self.ports.get_mut(&(server.address, server.protocol)) else { continue };
             let (precedence, _) = &server.order;
@@ -171,11 +200,18 @@ impl KnownObject {
     }
 }
 
+/// Returns a server without its hosts. `None`: it has all its routes itself, so its Gateway is small and is replaced whole.
+fn settings_of(server: &Server) -> Option<Box<Server>> {
+    let copy = || Server { hosts: vec![], tls: server.tls.clone(), routes: server.routes.clone(), ..*server };
+    (server.id != 0).then(copy).map(Box::new)
+}
+
 fn own_sources(server: &Server) -> Vec<Arc<RouteSource>> {
     let ServerRoutes::Http(hosts) = &server.routes else { return vec![] };
-    // Hosts without routes are redirected too.
-    let redirect = server.https_redirect.then(|| (server.hosts.clone(), vec![]));
-    let all = hosts.iter().map(|host| (host.hosts.clone(), host.routes.clone())).chain(redirect);
-    let attached = all.map(|(hosts, routes)| AttachedHost { hosts, routes, ..AttachedHost::default() });
+    let attached = hosts.iter().map(|host| AttachedHost {
+        hosts: host.hosts.clone(),
+        routes: host.routes.clone(),
+        ..AttachedHost::default()
+    });
     attached.map(RouteSource::in_memory).map(Arc::new).collect()
 }

@@ -1,7 +1,7 @@
 //! Keeps the listener for the servers of one address and protocol up to date. Only the hosts of a change are looked at.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
 };
 
@@ -12,7 +12,8 @@ use super::{
     virtual_host::{LazyRoutes, Part, RouteSource, ServerOptions},
 };
 use crate::{
-    model::ingress::{Api, Ingress, Server},
+    model::ingress::{Api, AttachedHost, Ingress, Server, ServerRoutes},
+    persistent_map::PersistentMap,
     request::route::HostTable,
 };
 
@@ -23,6 +24,8 @@ struct Member {
     hosts: Vec<String>,
     takes_names_of_routes: bool,
     options: ServerOptions,
+    /// If it redirects to HTTPS, each of its hosts gets this empty part, so that hosts without routes are redirected too.
+    redirect: Option<Part>,
 }
 
 pub(super) struct PortBuilder {
@@ -46,7 +49,7 @@ impl PortBuilder {
                 protocol,
                 port: 0,
                 servers: vec![],
-                by_position: vec![],
+                by_position: PersistentMap::default(),
                 by_host: HostTable::default(),
             }),
             members: BTreeMap::new(),
@@ -63,10 +66,10 @@ impl PortBuilder {
     }
 
     pub(super) fn server(&self, position: usize) -> Option<&Arc<MergedServer>> {
-        self.listener.by_position.get(position)
+        self.listener.by_position.get(&position)
     }
 
-    /// Adds a server without its virtual hosts. Returns its position.
+    /// Adds a server without its hosts and routes. Returns its position.
     pub(super) fn add_server(&mut self, order: ServerOrder, gateway: &Ingress, server: &Server) -> usize {
         let protocol = self.listener.protocol;
         let is_shared = gateway.api == Api::Istio && protocol == Protocol::Http;
@@ -81,26 +84,55 @@ impl PortBuilder {
         if is_shared {
             self.shared_position = Some(position);
         }
-        let claimed = |host: &String| if protocol == Protocol::Tcp { "*".to_owned() } else { host.clone() };
-        let hosts: Vec<_> = server.hosts.iter().map(claimed).collect();
-        for host in &hosts {
-            self.claims.insert((host.clone(), order.clone(), None), position);
-            self.award(host);
-        }
         let options =
             ServerOptions { port: server.port, https_redirect: server.https_redirect, grpc_web: server.grpc_web };
         let takes_names_of_routes = server.takes_names_of_routes(gateway.api);
-        self.members.insert(order, Member { position, hosts, takes_names_of_routes, options });
+        let redirects = server.https_redirect && matches!(server.routes, ServerRoutes::Http(_));
+        let redirect =
+            redirects.then(|| Part { options, source: Arc::new(RouteSource::in_memory(AttachedHost::default())) });
+        self.members.insert(order, Member { position, hosts: vec![], takes_names_of_routes, options, redirect });
         position
+    }
+
+    /// Replaces the hosts that a server lists.
+    pub(super) fn set_hosts(&mut self, server: &ServerOrder, hosts: &[String]) {
+        let any_host = ["*".to_owned()];
+        let hosts = if self.listener.protocol == Protocol::Tcp && !hosts.is_empty() { &any_host } else { hosts };
+        let Some(member) = self.members.get_mut(server).filter(|member| member.hosts != hosts) else { return };
+        let previous = std::mem::replace(&mut member.hosts, hosts.to_vec());
+        let old: HashSet<_> = previous.iter().collect();
+        let new: HashSet<_> = hosts.iter().collect();
+        for host in old.symmetric_difference(&new) {
+            self.set_host(server, host, new.contains(host));
+        }
+    }
+
+    fn set_host(&mut self, server: &ServerOrder, host: &str, is_listed: bool) {
+        let Some(member) = self.members.get(server) else { return };
+        if let Some(part) = &member.redirect {
+            let (gateway, _) = server;
+            let after_own_routes = (Arc::clone(gateway), usize::MAX);
+            let key = (member.position, host.to_owned(), server.clone(), after_own_routes);
+            if is_listed {
+                self.parts.insert(key, part.clone());
+            } else {
+                self.parts.remove(&key);
+            }
+            self.outdated.insert((member.position, host.to_owned()));
+        }
+        let claim = (host.to_owned(), server.clone(), None);
+        if is_listed {
+            self.claims.insert(claim, member.position);
+        } else {
+            self.claims.remove(&claim);
+        }
+        self.award(host);
     }
 
     /// Removes a server whose routes are removed already. Returns the position that it had.
     pub(super) fn remove_server(&mut self, order: &ServerOrder) -> Option<usize> {
-        let Member { position, hosts, .. } = self.members.remove(order)?;
-        for host in hosts {
-            self.claims.remove(&(host.clone(), order.clone(), None));
-            self.award(&host);
-        }
+        self.set_hosts(order, &[]);
+        let position = self.members.remove(order)?.position;
         if self.shared_position != Some(position) {
             self.put(position, MergedServer::default());
             self.free_positions.push(position);
@@ -141,14 +173,16 @@ impl PortBuilder {
         let first = ServerOrder::default();
         // Hosts with the same routes share their table.
         let mut tables = BTreeMap::<Vec<*const RouteSource>, LazyRoutes>::new();
+        let mut changed = BTreeMap::new();
         for (position, host) in std::mem::take(&mut self.outdated) {
-            let Some(server) = Arc::make_mut(&mut self.listener).by_position.get_mut(position) else { continue };
+            let Some(published) = self.server(position) else { continue };
+            let server = changed.entry(position).or_insert_with(|| MergedServer::clone(published));
             let from = self.parts.range((position, host.clone(), first.clone(), first.clone())..);
             let own = from.take_while(|((other, name, ..), _)| *other == position && *name == host);
             if server.streams.is_some() {
                 let routes: NamedStreams =
                     own.filter_map(|((.., order), part)| Some((order.clone(), part.source.stream.clone()?))).collect();
-                Arc::make_mut(server).named_streams.set(&host, (!routes.is_empty()).then_some(routes));
+                server.named_streams.set(&host, (!routes.is_empty()).then_some(routes));
                 continue;
             }
             let parts: Box<[Part]> = own.map(|(_, part)| part.clone()).collect();
@@ -157,7 +191,10 @@ impl PortBuilder {
             let has_parts = !parts.is_empty();
             let routes =
                 has_parts.then(|| tables.entry(sources).or_insert_with(|| LazyRoutes::new(api, parts)).clone());
-            Arc::make_mut(server).hosts.set(&host, routes);
+            server.hosts.set(&host, routes);
+        }
+        for (position, server) in changed {
+            self.put(position, server);
         }
         if let Some(oldest) = self.members.values().next()
             && oldest.options.port != self.listener.port
@@ -168,11 +205,7 @@ impl PortBuilder {
     }
 
     fn put(&mut self, position: usize, server: MergedServer) {
-        let servers = &mut Arc::make_mut(&mut self.listener).by_position;
-        match servers.get_mut(position) {
-            Some(place) => *place = Arc::new(server),
-            None => servers.push(Arc::new(server)),
-        }
+        Arc::make_mut(&mut self.listener).by_position.insert(position, Arc::new(server));
     }
 
     /// Gives a name to the oldest server that claims it.
