@@ -61,6 +61,7 @@ pub mod remote_clusters;
 pub mod replicas;
 pub mod rollouts;
 pub mod run;
+mod segments;
 pub mod sources;
 pub mod tracers;
 pub mod trust;

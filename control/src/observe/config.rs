@@ -2,7 +2,10 @@
 
 mod document;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_config::{
     compile::finding::Kind,
@@ -32,6 +35,8 @@ pub(super) struct ConfigTracker {
     last: SourceSnapshot,
     /// When the version in force was read, by file.
     accepted_ms: BTreeMap<String, u64>,
+    /// Those of these files that have failover policies.
+    with_policies: BTreeSet<String>,
     /// When the current errors appeared, by file.
     rejected_ms: BTreeMap<String, u64>,
 }
@@ -46,20 +51,33 @@ impl ConfigTracker {
             let position = self.last.objects.get(&finding.file).and_then(|objects| objects.position_at(finding.line));
             by_object.entry((&finding.file, position)).or_default().push(finding);
         }
-        let objects =
-            self.last.objects.iter().flat_map(|(file, objects)| objects.iter().enumerate().map(move |one| (file, one)));
-        let mut accepted: Vec<_> = objects
-            .map(|(file, (position, object))| {
-                (file, object, by_object.remove(&(file, Some(position))).unwrap_or_default())
+        let mut faulty = vec![];
+        for (&(file, position), findings) in &by_object {
+            let object = position.and_then(|position| self.last.objects.get(file)?.get(position));
+            faulty.extend(object.map(|object| (file, object, findings.as_slice())));
+        }
+        // Exports come last, because a cluster may have more of them than the summary has room.
+        let is_export = |object: &Object| matches!(object.body, Body::ServiceExport(_));
+        faulty.sort_by_key(|(_, object, _)| is_export(object));
+        let sound = || {
+            let all = self
+                .last
+                .objects
+                .iter()
+                .flat_map(|(file, objects)| objects.iter().enumerate().map(move |one| (file, one)));
+            all.filter(|&(file, (position, object))| {
+                is_mesh_object(object) && !by_object.contains_key(&(file, Some(position)))
             })
-            .filter(|(_, object, findings)| !findings.is_empty() || is_mesh_object(object))
-            .collect();
-        accepted
-            .sort_by_key(|(_, object, findings)| (findings.is_empty(), matches!(object.body, Body::ServiceExport(_))));
+            .map(|(file, (_, object))| (file, object, [].as_slice()))
+        };
+        let accepted = faulty
+            .into_iter()
+            .chain(sound().filter(|(_, object, _)| !is_export(object)))
+            .chain(sound().filter(|(_, object, _)| is_export(object)));
         let mut objects: Vec<_> = rejected.take(MAX_OBJECTS).collect();
         let invalid = objects.len();
-        for (file, object, findings) in accepted.into_iter().take(MAX_OBJECTS - invalid) {
-            let mut row = self.accepted(file, object, &findings);
+        for (file, object, findings) in accepted.take(MAX_OBJECTS - invalid) {
+            let mut row = self.accepted(file, object, findings);
             // The text of an invalid file is not that of its objects in force.
             let rejected = objects.iter().take(invalid).find(|one| one.source == *file);
             if rejected.is_none()
@@ -78,9 +96,9 @@ impl ConfigTracker {
 
     /// Returns the authors of the policies that changed last.
     fn authors(&self) -> BTreeMap<String, String> {
-        let mut changed: Vec<_> = self.accepted_ms.iter().collect();
-        changed.sort_by_key(|(_, at_ms)| **at_ms);
-        let files = changed.into_iter().rev().filter_map(|(file, _)| self.last.objects.get(file));
+        let mut changed: Vec<_> = self.with_policies.iter().collect();
+        changed.sort_by_key(|file| self.accepted_ms.get(*file));
+        let files = changed.into_iter().rev().filter_map(|file| self.last.objects.get(file));
         let authors = files.flat_map(|objects| objects.iter()).filter_map(|object| {
             let (Body::FailoverPolicy(spec), metadata) = (&object.body, &object.metadata) else { return None };
             let author = clip(metadata.annotations.get(MANAGER_ANNOTATION)?, 128);
@@ -99,6 +117,13 @@ impl ConfigTracker {
                 Some(_) => self.accepted_ms.insert(file.clone(), now_ms),
                 None => self.accepted_ms.remove(file),
             };
+            if objects
+                .is_some_and(|objects| objects.iter().any(|object| matches!(object.body, Body::FailoverPolicy(_))))
+            {
+                self.with_policies.insert(file.clone());
+            } else {
+                self.with_policies.remove(file);
+            }
         }
         let since = self.last.invalid.iter().take(MAX_OBJECTS).filter_map(|status @ (file, ..)| {
             Some((file.clone(), if old.invalid.contains(status) { *self.rejected_ms.get(file)? } else { now_ms }))

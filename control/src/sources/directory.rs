@@ -35,10 +35,17 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Device, inode, size and `ctime`, which every write changes.
 type Stamp = (u64, u64, u64, i64, i64);
 
+/// A file as it was read last.
+struct KnownFile {
+    /// `None`: it had not settled.
+    stamp: Option<Stamp>,
+    content: Content,
+}
+
 /// Lists a directory, and reads only the files that may have changed.
 #[derive(Default)]
 pub struct Reader {
-    settled: HashMap<String, (Stamp, Content)>,
+    known: HashMap<String, KnownFile>,
     skipped: BTreeMap<String, String>,
     /// Dropping it ends the watch.
     watcher: Option<notify::RecommendedWatcher>,
@@ -98,12 +105,13 @@ impl Reader {
         let mut listing: Listing = unlisted
             .map(|(path, reason)| (name(&path) + "/", Err(Unreadable { reason, partial_text: None })))
             .collect();
-        let mut previous = std::mem::take(&mut self.settled);
+        let mut previous = std::mem::take(&mut self.known);
         for path in found.files {
             let name = name(&path);
             let content = match read(&directory.join(&path), previous.remove(&name)) {
                 Ok((stamp, content)) => {
-                    self.settled.extend(is_settled(stamp, now).then(|| (name.clone(), (stamp, content.clone()))));
+                    let stamp = is_settled(stamp, now).then_some(stamp);
+                    self.known.insert(name.clone(), KnownFile { stamp, content: content.clone() });
                     content
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -125,15 +133,18 @@ fn is_settled((.., seconds, _): Stamp, now: SystemTime) -> bool {
 }
 
 /// Returns the content of a file, which is the known one while its stamp is the same.
-fn read(path: &Path, known: Option<(Stamp, Content)>) -> io::Result<(Stamp, Content)> {
+fn read(path: &Path, known: Option<KnownFile>) -> io::Result<(Stamp, Content)> {
     // NFS renews the attributes of a file when it is opened.
     let file = File::open(path)?;
     let metadata = file.metadata()?;
     let stamp = (metadata.dev(), metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec());
-    match known.filter(|(known, _)| *known == stamp) {
-        Some(known) => Ok(known),
-        None => Ok((stamp, search::read(&file)?.map(Arc::from))),
+    if let Some(known) = known.as_ref().filter(|known| known.stamp == Some(stamp)) {
+        return Ok((stamp, known.content.clone()));
     }
+    let content = search::read(&file)?.map(Arc::from);
+    // An equal text stays the same allocation, so that later listings are compared by pointer.
+    let equal = known.map(|known| known.content).filter(|known| *known == content);
+    Ok((stamp, equal.unwrap_or(content)))
 }
 
 fn is_write(event: &notify::Event) -> bool {
@@ -214,9 +225,11 @@ mod tests {
         let (directory, mut reader) = (tempfile::tempdir().unwrap(), Reader::default());
         let written = SystemTime::now();
         std::fs::write(directory.path().join("a.yaml"), "one").unwrap();
-        for (now, is_kept) in [(written, false), (SystemTime::now() + 2 * SETTLE_TIME, true)] {
-            let mut text = || reader.list(directory.path(), now).unwrap().remove("a.yaml").unwrap().unwrap();
-            assert_eq!(Arc::ptr_eq(&text(), &text()), is_kept);
+        let first = reader.list(directory.path(), written).unwrap().remove("a.yaml").unwrap().unwrap();
+        for (now, is_settled) in [(written, false), (SystemTime::now() + 2 * SETTLE_TIME, true)] {
+            let text = reader.list(directory.path(), now).unwrap().remove("a.yaml").unwrap().unwrap();
+            assert!(Arc::ptr_eq(&text, &first));
+            assert_eq!(reader.known["a.yaml"].stamp.is_some(), is_settled);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps the last valid texts of a directory on disk. One state file has all of them. For a large directory a second one
-//! has what changed since, so that an edit writes neither the other files nor the rest of a large one.
+//! Keeps the last valid texts of a directory on disk. The main file has all of them. For a large directory a chain of
+//! segments has what changed since, so that an edit writes neither the other files nor the rest of a large one.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -10,12 +10,18 @@ use isthmus_core::{
 use isthmus_runtime::disk::{self, DiskError, StateFile};
 use serde::{Deserialize, Serialize};
 
-/// Format version of both files.
+use crate::segments;
+
+/// Format version of all files.
 const DISK_VERSION: u32 = 1;
 /// Texts of fewer bytes are always written together.
 const MIN_SPLIT_BYTES: usize = 128 << 10;
-/// The second file has at most one byte for this many of all texts.
+/// A segment has at most one byte for this many of all texts.
 const BYTES_PER_CHANGE: usize = 16;
+/// A segment is written anew with each change until it has this many bytes. Then the next segment begins.
+const FULL_SEGMENT_BYTES: usize = 16 << 10;
+/// After this many segments the main file is written anew.
+const SEGMENTS: usize = 16;
 
 /// What is saved of a directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -27,7 +33,7 @@ pub(super) struct SavedState {
     /// The invalid texts that have security policies.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) rejected: BTreeMap<String, String>,
-    /// Set if a second file may continue this one.
+    /// Set if segments may continue this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<u64>,
 }
@@ -40,9 +46,19 @@ impl SavedState {
     fn bytes(&self) -> usize {
         self.texts.values().map(|text| text.len()).sum()
     }
+
+    fn apply(&mut self, changes: Changes) {
+        for (file, text) in &mut self.texts {
+            if let Some(edited) = changes.edits.get(file).and_then(|edit| edit.apply(text)) {
+                *text = edited;
+            }
+        }
+        self.texts.retain(|file, _| !changes.texts.contains_key(file));
+        self.texts.extend(changes.texts.into_iter().filter_map(|(file, text)| Some((file, text?))));
+    }
 }
 
-/// The content of the second file. A text is `None` if its file is gone.
+/// The content of a segment. A text is `None` if its file is gone.
 #[derive(Serialize, Deserialize)]
 struct Changes {
     generation: u64,
@@ -52,7 +68,7 @@ struct Changes {
     edits: BTreeMap<String, Edit>,
 }
 
-/// A text as a change of the one in the first file: how many bytes stay at its start and at its end, and what is between.
+/// A text as a change of the one before its segment: how many bytes stay at its start and at its end, and what is between.
 #[derive(Serialize, Deserialize)]
 struct Edit {
     start: usize,
@@ -81,51 +97,62 @@ impl Changes {
 /// The state files.
 pub(super) struct SavedTexts {
     all: StateFile,
-    changes: StateFile,
-    /// What this process wrote to the first file.
+    segments: Vec<StateFile>,
+    /// The number of full segments.
+    full: usize,
+    /// What this process wrote to the main file and to the full segments.
     written: Option<SavedState>,
-    /// The second file has no later generation than this.
+    /// No segment has a later generation than this.
     generation: u64,
 }
 
 impl SavedTexts {
-    /// Opens the files, of which `path` is the first. Returns the state of an earlier run too.
+    /// Opens the files, of which `path` is the main file. Returns the state of an earlier run too.
     pub(super) fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
-        let changes = StateFile::new(path.with_extension("changes.json"), "the latest valid configuration");
-        // The first file is outdated without the second, so damage to the second sets both aside.
-        disk::or_set_aside(&path, disk::load_versioned::<Changes>(changes.path(), DISK_VERSION))?;
+        let segments = segments::beside(&path, SEGMENTS, "the latest valid configuration");
+        let mut chain = vec![];
+        for segment in &segments {
+            // The main file is outdated without a segment, so damage to that sets both aside.
+            disk::or_set_aside(&path, disk::load_versioned::<Changes>(segment.path(), DISK_VERSION))?;
+            chain.push(disk::load_cache::<Changes>(segment.path(), DISK_VERSION)?);
+        }
+        let generation = chain.iter().flatten().map(|changes| changes.generation).max().unwrap_or_default();
         let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
-        let changed: Option<Changes> = disk::load_cache(changes.path(), DISK_VERSION)?;
-        let generation = changed.as_ref().map_or(0, |changed| changed.generation);
-        if let (Some(saved), Some(changed)) = (&mut saved, changed)
-            && saved.generation == Some(generation)
-        {
-            for (file, text) in &mut saved.texts {
-                if let Some(edited) = changed.edits.get(file).and_then(|edit| edit.apply(text)) {
-                    *text = edited;
-                }
+        if let Some(saved) = &mut saved {
+            for changes in chain {
+                let Some(changes) = changes.filter(|changes| saved.generation == Some(changes.generation)) else {
+                    break;
+                };
+                saved.apply(changes);
             }
-            saved.texts.retain(|file, _| !changed.texts.contains_key(file));
-            saved.texts.extend(changed.texts.into_iter().filter_map(|(file, text)| Some((file, text?))));
         }
         let all = StateFile::new(path, "the last valid configuration");
-        Ok((Self { all, changes, written: None, generation }, saved))
+        Ok((Self { all, segments, full: 0, written: None, generation }, saved))
     }
 
     /// Writes what changed. Returns true if it is on disk.
     pub(super) async fn save(&mut self, mut state: SavedState) -> bool {
-        if let Some(changes) = self.changes_to(&state) {
-            return write(&self.changes, changes).await.is_some();
+        if let Some(segment) = self.segments.get(self.full)
+            && let Some(changes) = self.changes_to(&state)
+        {
+            let Some(changes) = write(segment, changes).await else { return false };
+            if changes.bytes() >= FULL_SEGMENT_BYTES {
+                self.full += 1;
+                self.written = Some(SavedState { generation: Some(changes.generation), ..state });
+            }
+            return true;
         }
+        self.full = 0;
         self.generation = self.generation.wrapping_add(1);
         state.generation = (state.bytes() >= MIN_SPLIT_BYTES).then_some(self.generation);
         self.written = write(&self.all, state).await;
         self.written.is_some()
     }
 
-    /// Brings the first file up to date, because older releases read no other.
+    /// Brings the main file up to date, because older releases read no other.
     pub(super) async fn close(&self, state: SavedState) {
-        if self.changes_to(&state).is_some_and(|changes| !changes.texts.is_empty() || !changes.edits.is_empty()) {
+        let has_any = |changes: Changes| !changes.texts.is_empty() || !changes.edits.is_empty();
+        if self.full > 0 || self.changes_to(&state).is_some_and(has_any) {
             write(&self.all, state).await;
         }
     }
@@ -136,8 +163,8 @@ impl SavedTexts {
             self.written.as_ref().filter(|old| old.winners == state.winners && old.rejected == state.rejected)?;
         let mut changes = Changes { generation: written.generation?, texts: BTreeMap::new(), edits: BTreeMap::new() };
         for file in changed_keys(&written.texts, &state.texts, is_same) {
-            let (old, new) =
-                (written.texts.get(file).filter(|old| old.len() >= MIN_SPLIT_BYTES), state.texts.get(file));
+            let old = written.texts.get(file).filter(|old| old.len() >= FULL_SEGMENT_BYTES);
+            let new = state.texts.get(file);
             match old.zip(new).and_then(|(old, new)| Edit::between(old, new)) {
                 Some(edit) => drop(changes.edits.insert(file.clone(), edit)),
                 None => drop(changes.texts.insert(file.clone(), new.cloned())),
@@ -179,6 +206,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn earlier_changes_are_not_written_again_and_segments_of_an_older_chain_are_ignored() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("sources.json");
+        let mut state = SavedState::default();
+        state.texts.insert("large".into(), "x".repeat(4 * MIN_SPLIT_BYTES).into());
+        let mut files = SavedTexts::open(path.clone()).unwrap().0;
+        for number in 0..2 * SEGMENTS + 4 {
+            let text = format!("{number:02}").repeat(FULL_SEGMENT_BYTES / 4);
+            state.texts.insert(format!("file-{}", number % 5), text.into());
+            assert!(files.save(state.clone()).await);
+            assert!(SavedTexts::open(path.clone()).unwrap().1.unwrap().texts == state.texts, "change {number}");
+        }
+        assert_eq!(files.generation, 2);
+        files.close(state.clone()).await;
+        assert!(disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts == state.texts);
+    }
+
+    #[tokio::test]
     async fn an_edit_of_a_large_file_is_written_without_the_rest() {
         let directory = tempfile::tempdir().unwrap();
         let (path, rest) = (directory.path().join("sources.json"), "é".repeat(MIN_SPLIT_BYTES));
@@ -190,7 +235,7 @@ mod tests {
             assert!(files.save(state(middle)).await);
             assert!(SavedTexts::open(path.clone()).unwrap().1.unwrap().texts == state(middle).texts);
         }
-        assert!(std::fs::metadata(files.changes.path()).unwrap().len() < 1000);
+        assert!(std::fs::metadata(files.segments[0].path()).unwrap().len() < 1000);
         files.close(state("e")).await;
         assert!(disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts == state("e").texts);
     }

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 use isthmus_runtime::disk::{self, DiskError, StateFile};
 
 use super::{RemoteState, SavedState};
+use crate::segments;
 
 /// Format version of all files.
 const DISK_VERSION: u32 = 1;
@@ -39,11 +40,7 @@ impl StateFiles {
     /// # Errors
     /// Fails if a file exists and cannot be read. A damaged file is set aside.
     pub fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
-        let segment = |index: usize| {
-            let extension = if index == 0 { "changes.json".to_owned() } else { format!("changes.{index}.json") };
-            StateFile::new(path.with_extension(extension), "the latest statements of other clusters")
-        };
-        let segments: Vec<_> = (0..SEGMENTS).map(segment).collect();
+        let segments = segments::beside(&path, SEGMENTS, "the latest statements of other clusters");
         // Without a segment, the main file may have a root that was retired since. So damage sets both aside.
         for segment in &segments {
             disk::or_set_aside(&path, disk::load_versioned::<serde::de::IgnoredAny>(segment.path(), DISK_VERSION))?;
