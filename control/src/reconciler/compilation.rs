@@ -125,8 +125,14 @@ impl Reconciler {
         }
     }
 
-    /// Logs the diagnostics that are new since the last compilation.
+    /// Counts the diagnostics, and logs those that are new since the last compilation.
     fn log_diagnostics(&self, compiled: &Compiled) {
+        let in_files: usize =
+            self.sources.iter().flat_map(|sources| sources.invalid.iter()).map(|(_, _, errors)| errors.len()).sum();
+        self.metrics.diagnostics.set(i64::try_from(in_files + compiled.diagnostics.len()).unwrap_or(i64::MAX));
+        if compiled.diagnostics == self.compiled.diagnostics {
+            return;
+        }
         // Both lists are in order.
         let is_known = |diagnostic: &&Diagnostic| self.compiled.diagnostics.binary_search(diagnostic).is_ok();
         // A lack of addresses is one problem, although it concerns other services after each change in the mesh.
@@ -134,9 +140,6 @@ impl Reconciler {
         let mut is_lack_logged = self.compiled.diagnostics.iter().any(lacks_address);
         let new = compiled.diagnostics.iter().filter(|one| !is_known(one));
         finding_log::log(new.filter(|one| !lacks_address(one) || !std::mem::replace(&mut is_lack_logged, true)));
-        let in_files: usize =
-            self.sources.iter().flat_map(|sources| sources.invalid.iter()).map(|(_, _, errors)| errors.len()).sum();
-        self.metrics.diagnostics.set(i64::try_from(in_files + compiled.diagnostics.len()).unwrap_or(i64::MAX));
     }
 
     /// Publishes the current snapshot to the feed.

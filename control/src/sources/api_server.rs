@@ -105,8 +105,6 @@ pub struct Source {
     revision: u64,
     /// True if an object or its status may have changed since the last look at the conditions.
     objects_changed: bool,
-    /// The findings at that time.
-    last_findings: Vec<Diagnostic>,
     statuses: DesiredStatuses,
     gateway_statuses: DesiredUpdates,
     /// The result of the last compilation.
@@ -161,7 +159,6 @@ impl Source {
             gateway_statuses: DesiredUpdates::default(),
             revision,
             objects_changed: true,
-            last_findings: vec![],
             compiled,
             status_senders,
             ambient: AmbientChannels::default(),
@@ -404,12 +401,11 @@ impl Source {
         let istio = self.topology.injection.as_ref().and_then(|values| values.istio.as_ref());
         // Pods change all the time, and conditions depend on them only next to a running Istio.
         if !std::mem::take(&mut self.objects_changed)
-            && self.last_findings == compiled.diagnostics
+            && !self.statuses.has_other_findings(&compiled.diagnostics)
             && !self.statuses.has_outdated_owners(&self.cache, istio)
         {
             return;
         }
-        self.last_findings.clone_from(&compiled.diagnostics);
         let findings = &compiled.diagnostics;
         let updates = self.statuses.update(&self.cache, istio, &self.validated_files, findings, &self.cluster);
         send_if_changed(status_updates, updates);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use isthmus_config::compile::Files;
-use isthmus_core::name::ClusterName;
+use isthmus_core::{changed_keys::changed_keys, name::ClusterName};
 use isthmus_inject::values::Istio;
 use isthmus_kubernetes::{
     Cache, cache,
@@ -25,13 +25,32 @@ pub(super) struct DesiredStatuses {
     updates: StatusUpdates,
     statuses: cache::Statuses,
     objects: Files,
-    /// The documents that had errors or findings.
-    with_diagnostics: BTreeSet<String>,
-    /// Those of them that concerned only the pods of a running Istio.
+    /// The findings of each document that had any.
+    findings: BTreeMap<String, Vec<Diagnostic>>,
+    /// The documents that had errors.
+    invalid: BTreeSet<String>,
+    /// The documents with findings or errors that concerned only the pods of a running Istio.
     left_to_istio: BTreeSet<String>,
 }
 
 impl DesiredStatuses {
+    /// Returns true if the updates were computed from other findings. A compilation sorts its findings by document.
+    pub(super) fn has_other_findings(&self, findings: &[Diagnostic]) -> bool {
+        self.findings.values().flatten().ne(findings)
+    }
+
+    /// Returns the documents whose findings have changed.
+    fn replace_findings(&mut self, findings: &[Diagnostic]) -> Vec<String> {
+        if !self.has_other_findings(findings) {
+            return vec![];
+        }
+        let old = std::mem::take(&mut self.findings);
+        for finding in findings {
+            self.findings.entry(finding.file.clone()).or_default().push(finding.clone());
+        }
+        changed_keys(&old, &self.findings, Vec::eq).into_iter().cloned().collect()
+    }
+
     /// Returns true if the pods of both meshes have changed such that other objects are left to Istio now.
     pub(super) fn has_outdated_owners(&self, cache: &Cache, istio: Option<&Istio>) -> bool {
         self.find_left_to_istio(cache, istio) != self.left_to_istio
@@ -42,7 +61,7 @@ impl DesiredStatuses {
         let is_left = |name: &&String| {
             cache.statuses().get(*name).is_some_and(|object| selects_only_istio(cache, istio, object.kind, &object.key))
         };
-        self.with_diagnostics.iter().filter(is_left).cloned().collect()
+        self.findings.keys().chain(&self.invalid).filter(is_left).cloned().collect()
     }
 
     /// Returns the updates for the current objects. `findings` are those of a compilation of `files`.
@@ -55,18 +74,19 @@ impl DesiredStatuses {
         local_cluster: &ClusterName,
     ) -> StatusUpdates {
         let statuses = cache.statuses();
-        let mut by_file = BTreeMap::<&str, Vec<&Diagnostic>>::new();
-        findings.iter().for_each(|finding| by_file.entry(&finding.file).or_default().push(finding));
-        let with_diagnostics = by_file.keys().copied().chain(files.invalid().map(|(file, ..)| file));
-        let mut due = std::mem::replace(&mut self.with_diagnostics, with_diagnostics.map(String::from).collect());
-        due.extend(self.with_diagnostics.iter().cloned());
+        let mut due = std::mem::replace(&mut self.invalid, files.invalid().map(|(file, ..)| file.to_owned()).collect());
+        due.extend(self.invalid.iter().cloned());
+        due.extend(self.replace_findings(findings));
         due.extend(statuses.changes_since(&self.statuses, Arc::ptr_eq).map(|(name, _)| name.clone()));
         due.extend(files.active().changes_since(&self.objects, Arc::ptr_eq).map(|(name, _)| name.clone()));
-        (self.statuses, self.objects) = (statuses.clone(), files.active().clone());
-        self.left_to_istio = self.find_left_to_istio(cache, istio);
+        self.statuses = statuses.clone();
+        self.objects = files.active().clone();
+        let left_to_istio = self.find_left_to_istio(cache, istio);
+        due.extend(left_to_istio.symmetric_difference(&self.left_to_istio).cloned());
+        self.left_to_istio = left_to_istio;
         for name in due {
             let update = statuses.get(&name).zip(files.status(&name)).and_then(|(object, status)| {
-                let findings = by_file.remove(name.as_str()).unwrap_or_default();
+                let findings = self.findings.get(&name).into_iter().flatten().collect();
                 // A new replica of control needs the version in force of an invalid policy.
                 let last_valid = files.superseded_text(&name).filter(|_| object.kind.is_security()).map(String::from);
                 let mut update = conditions::status_update(object, status, findings, local_cluster)?;
