@@ -28,7 +28,6 @@ use isthmus_runtime::{
     slots::Slots,
     tls::{self, AllowedPeers, ClientAuth},
 };
-use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinHandle,
@@ -146,13 +145,12 @@ where
     F: Fn(Rc<Worker>, TcpStream) -> W + 'static,
     W: Future<Output = ()> + 'static,
 {
-    // Connections inherit both options.
     keepalive::enable(&listener);
-    let _ = SockRef::from(&listener).set_tcp_nodelay(true);
     let worker = Rc::clone(worker);
     isthmus_http::task::spawn(async move {
         loop {
             let (stream, _) = listen::accept(&listener).await;
+            let _ = stream.set_nodelay(true);
             let in_flight = worker.shared.in_flight.enter();
             // An async block would have room for this large future twice: once captured, and once awaited.
             isthmus_http::task::spawn(serve(Rc::clone(&worker), stream).map(move |()| drop(in_flight)));
