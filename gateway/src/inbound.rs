@@ -56,7 +56,8 @@ pub async fn serve_all(context: &Context, tunnel: &Arc<Tunnel>) {
             is_busy = true;
             tunnel.connection.permit_all_streams();
         }
-        tokio::spawn(serve(Arc::clone(&context), tunnel.clone(), halves));
+        // Without the box, Tokio would copy this large future several times.
+        tokio::spawn(Box::pin(serve(Arc::clone(&context), tunnel.clone(), halves)));
     }
 }
 

@@ -22,7 +22,7 @@ use isthmus_wire::{
 };
 use prost::Message;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
+    io::AsyncWriteExt,
     net::{TcpListener, TcpStream},
     sync::OwnedSemaphorePermit,
 };
@@ -50,7 +50,8 @@ pub async fn accept_all(context: Context, listener: TcpListener) {
         let (tcp, from) = listen::accept(&listener).await;
         let slot = context.limits.local_pending.acquire(from.ip());
         let context = Arc::clone(&context);
-        tokio::spawn(async move { serve(&context, tcp, from.ip(), slot).await });
+        // Without the box, Tokio would copy this large future several times.
+        tokio::spawn(Box::pin(async move { serve(&context, tcp, from.ip(), slot).await }));
     }
 }
 
@@ -145,7 +146,9 @@ async fn serve_stream(
             context.metrics.answer_seconds.with_label_values(&[cluster]).observe(began.elapsed().as_secs_f64());
             let worker = opened.stream.tunnel.worker.clone();
             match workers::move_to(&worker, tcp) {
-                Ok(tcp) => drop(worker.spawn(forward(Arc::clone(context), tcp, opened, destination.service, permit))),
+                Ok(tcp) => {
+                    worker.spawn(Box::pin(forward(Arc::clone(context), tcp, opened, destination.service, permit)));
+                }
                 Err(error) => context.record_broken_stream("out", &opened.stream.tunnel, &error),
             }
         }
@@ -235,9 +238,7 @@ async fn send_refusal(mut tcp: TcpStream, refused: Refuse) {
     let send_and_drain = async {
         tcp.write_all(&frame).await?;
         tcp.shutdown().await?;
-        let mut sink = [0; 4096];
-        while tcp.read(&mut sink).await? > 0 {}
-        std::io::Result::Ok(())
+        tokio::io::copy(&mut tcp, &mut tokio::io::sink()).await
     };
     let _ = tokio::time::timeout(REFUSAL_READ_TIMEOUT, send_and_drain).await;
 }

@@ -14,7 +14,6 @@ mod transparent;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
 use isthmus_core::{
     model::{filter::Direction, port_protocol},
     name::HostScope,
@@ -152,8 +151,12 @@ where
             let (stream, _) = listen::accept(&listener).await;
             let _ = stream.set_nodelay(true);
             let in_flight = worker.shared.in_flight.enter();
-            // An async block would have room for this large future twice: once captured, and once awaited.
-            isthmus_http::task::spawn(serve(Rc::clone(&worker), stream).map(move |()| drop(in_flight)));
+            // Without the box, the block would have room for this large future twice: once captured, and once awaited.
+            let serving = Box::pin(serve(Rc::clone(&worker), stream));
+            isthmus_http::task::spawn(async move {
+                serving.await;
+                drop(in_flight);
+            });
         }
     })
 }

@@ -14,7 +14,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use pin_project_lite::pin_project;
 use tokio::task::JoinHandle;
 
 thread_local! {
@@ -29,7 +28,7 @@ thread_local! {
 #[expect(clippy::disallowed_methods, reason = "this is its replacement")]
 pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
     let place = CURRENT.with_borrow(Option::clone).map(|slices| Place { slices, ticket: None });
-    tokio::task::spawn_local(Task { future, place })
+    tokio::task::spawn_local(Task { future: Box::pin(future), place })
 }
 
 /// Runs a `LocalSet` so that each poll returns once the tasks of [`spawn`] have taken `length`.
@@ -109,25 +108,22 @@ impl Drop for Place {
     }
 }
 
-pin_project! {
-    struct Task<F> {
-        #[pin]
-        future: F,
-        place: Option<Place>,
-    }
+struct Task<T> {
+    /// Tokio copies all of a task several times when it starts and ends, and a connection's future has many KiB.
+    future: Pin<Box<dyn Future<Output = T>>>,
+    place: Option<Place>,
 }
 
-impl<F: Future> Future for Task<F> {
-    type Output = F::Output;
+impl<T> Future for Task<T> {
+    type Output = T;
 
     #[inline]
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let task = self.project();
-        if let Some(place) = task.place {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        if let Some(place) = &mut self.place {
             ready!(place.poll_turn(context));
         }
-        let polled = task.future.poll(context);
-        if let Some(place) = task.place {
+        let polled = self.future.as_mut().poll(context);
+        if let Some(place) = &self.place {
             place.slices.end_or_call_next();
         }
         polled
