@@ -7,13 +7,18 @@ mod proxy_half;
 mod receive;
 mod send;
 
-use std::{io, time::Duration};
+use std::{
+    future::poll_fn,
+    io,
+    sync::atomic::{AtomicBool, Ordering},
+    task::Poll,
+    time::Duration,
+};
 
 use bytes::BytesMut;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt, DuplexStream},
     net::TcpStream,
-    sync::Notify,
 };
 
 use self::{proxy_half::ProxyHalf, send::Source};
@@ -36,14 +41,15 @@ pub async fn run(
     abort: impl Future<Output = io::Error>,
 ) -> io::Result<()> {
     let mut local = ResetOnDrop { tcp, is_complete: false };
-    let notify = Notify::new();
-    let has_broken = stream.is_movable.then_some(&notify);
+    let broken = AtomicBool::new(false);
+    let has_broken = stream.is_movable.then_some(&broken);
     if has_broken.is_some() {
         // The proxy must see a reset also if this process is killed.
         socket2::SockRef::from(&local.tcp).set_linger(Some(Duration::ZERO))?;
     }
     let grace_ends = async {
-        notify.notified().await;
+        // It needs no waker, because only the copy sets the flag, and the copy is polled first.
+        poll_fn(|_| if broken.load(Ordering::Relaxed) { Poll::Ready(()) } else { Poll::Pending }).await;
         tokio::time::sleep(BREAK_GRACE).await;
     };
     let (from, to) = local.tcp.split();

@@ -6,13 +6,11 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
+    sync::atomic::{AtomicBool, Ordering},
     task::{Context, Poll},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    sync::Notify,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::send::Source;
 
@@ -20,14 +18,14 @@ use super::send::Source;
 pub(super) struct ProxyHalf<'a, H> {
     pub(super) half: H,
     /// Learns of the break. `None`: the stream is not movable, so errors stay errors.
-    pub(super) has_broken: Option<&'a Notify>,
+    pub(super) has_broken: Option<&'a AtomicBool>,
 }
 
 impl<H> ProxyHalf<'_, H> {
     fn or_on_break<T>(&self, polled: Poll<io::Result<T>>, instead: impl FnOnce() -> T) -> Poll<io::Result<T>> {
         match (polled, self.has_broken) {
             (Poll::Ready(Err(_)), Some(has_broken)) => {
-                has_broken.notify_one();
+                has_broken.store(true, Ordering::Relaxed);
                 Poll::Ready(Ok(instead()))
             }
             (polled, _) => polled,
