@@ -146,8 +146,9 @@ async fn serve_inner(
     pod: Option<EndpointId>,
     dialled: Dialled,
 ) {
-    let Some(accepted) = handshake(&worker, acceptor, &handshake_slots, stream).await.transpose() else { return };
-    let identified = accepted.and_then(|stream| identify(&worker, stream, pod, dialled));
+    let Ok(from) = stream.peer_addr() else { return RefusalReason::HalfOpen.count(&worker, "inbound") };
+    let Some(accepted) = handshake(&worker, acceptor, &handshake_slots, stream, from).await.transpose() else { return };
+    let identified = accepted.and_then(|stream| identify(&worker, stream, from, pod, dialled));
     if let Ok((_, Caller { service: Some(called), .. }, _)) = &identified {
         worker.shared.gates.until_open(&called.service).await;
     }
@@ -183,8 +184,8 @@ async fn handshake(
     acceptor: TlsAcceptor,
     slots: &Slots,
     stream: TcpStream,
+    client: SocketAddr,
 ) -> Result<Option<Session>, RefusalReason> {
-    let client = stream.peer_addr().or(Err(RefusalReason::HalfOpen))?;
     let slot = slots.acquire(client.ip());
     let accepting = async {
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, read_hello(worker, stream)).await? {
@@ -221,12 +222,13 @@ async fn handshake(
 fn identify(
     worker: &Worker,
     stream: Session,
+    from: SocketAddr,
     pod: Option<EndpointId>,
     dialled: Dialled,
 ) -> Result<(InnerProtocol, Caller, Box<dyn Transport>), RefusalReason> {
     let (protocol, id, called) = parse_handshake(&stream, pod, dialled).ok_or(RefusalReason::Unnamed)?;
-    let address = peer_address(&stream).ok_or(RefusalReason::HalfOpen)?.ip();
-    let client = Rc::new(verified_client(worker, &stream, &id, &called).ok_or(RefusalReason::Unnamed)?);
+    let address = from.ip();
+    let client = Rc::new(verified_client(worker, &stream, from, &id, &called).ok_or(RefusalReason::Unnamed)?);
     let generation = Cell::new(worker.shared.snapshot.load().generation);
     let is_http = !matches!(protocol, InnerProtocol::Tcp);
     let application = offered_application(worker, &client, &called, is_http, address).map_err(|reason| {
@@ -241,6 +243,10 @@ fn identify(
     // On a TCP connection, the metadata tells the client's sidecar that the connection stands.
     let mut stream = if is_http { stream } else { stream.until_flushed() };
     let mut downstream = Downstream::new(&worker.shared.outputs.workload, &stream, &client.server_name);
+    // The kernel forgets the address of a client that has reset its connection.
+    if downstream.remote.is_empty() {
+        return Err(RefusalReason::HalfOpen);
+    }
     Rc::make_mut(&mut downstream).certificate = peer_certificate;
     let certificate = Some(format!("By={};URI={id}", connector.identity().spiffe()));
     let namespace = id.namespace().to_owned();
@@ -270,10 +276,6 @@ fn identify(
     Ok((protocol, caller, Box::new(stream)))
 }
 
-fn peer_address(stream: &Session) -> Option<SocketAddr> {
-    stream.get_ref().0.tcp()?.peer_addr().ok()
-}
-
 /// Returns the application that a client has called, or the reason why it is not offered to that client.
 fn offered_application(
     worker: &Worker,
@@ -301,7 +303,13 @@ fn offered_application(
     }
 }
 
-fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Called) -> Option<Client> {
+fn verified_client(
+    worker: &Worker,
+    stream: &Session,
+    from: SocketAddr,
+    id: &SpiffeId,
+    called: &Called,
+) -> Option<Client> {
     let own = worker.shared.connector.identity();
     let (_, session) = stream.get_ref();
     let is_local = id.trust_domain() == own.spiffe().trust_domain();
@@ -320,7 +328,7 @@ fn verified_client(worker: &Worker, stream: &Session, id: &SpiffeId, called: &Ca
         identity: Some(id.clone()),
         proof: Proof::Mesh(VerifiedPeer::new(own, session.peer_certificates()?)),
         // Otherwise it is the address of a gateway.
-        address: peer_address(stream).filter(|_| is_local),
+        address: is_local.then_some(from),
         server_name: session.server_name()?.to_owned(),
         import,
         ..Client::default()
