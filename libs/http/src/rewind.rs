@@ -103,6 +103,10 @@ impl<S: Transport> Transport for Rewind<S> {
         self.stream.is_closed_by_peer()
     }
 
+    fn expect_more(&self) {
+        self.stream.expect_more();
+    }
+
     fn tcp(&self) -> Option<&tokio::net::TcpStream> {
         self.stream.tcp()
     }

@@ -25,6 +25,10 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin {
     /// Asks the system whether the peer has closed its half. A read may learn of it a moment later.
     fn is_closed_by_peer(&self) -> bool;
 
+    /// Hints that more bytes or the end follow the next write at once. To send them in one packet, the transport may then
+    /// hold small writes until the task yields, even across a flush.
+    fn expect_more(&self) {}
+
     /// Returns the TCP connection below all layers, if there is one.
     fn tcp(&self) -> Option<&TcpStream> {
         None
@@ -60,6 +64,10 @@ impl<T: Transport + ?Sized> Transport for Box<T> {
 
     fn is_closed_by_peer(&self) -> bool {
         (**self).is_closed_by_peer()
+    }
+
+    fn expect_more(&self) {
+        (**self).expect_more();
     }
 
     fn tcp(&self) -> Option<&TcpStream> {

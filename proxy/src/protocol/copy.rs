@@ -19,7 +19,7 @@ use isthmus_http::{
     batching::{Turn, with_read_buffer},
     memory::Charge,
 };
-use tokio::io::ReadBuf;
+use tokio::io::{Interest, ReadBuf};
 
 use crate::{
     protocol::idle::IdleTimer,
@@ -170,6 +170,9 @@ fn poll_piece(context: &mut Context<'_>, from: &Side<'_>, to: &Side<'_>) -> Poll
         if bytes.is_empty() {
             return Poll::Ready(Ok(None));
         }
+        if from.is_readable() {
+            to.transport.borrow().expect_more();
+        }
         let written = match to.poll_write(context, bytes)? {
             Poll::Ready(written) => written,
             Poll::Pending => 0,
@@ -190,6 +193,11 @@ impl<'a> Side<'a> {
     fn new(transport: &'a mut dyn Transport) -> Self {
         transport.set_reset_on_close(true);
         Self { transport: RefCell::new(transport), is_broken: Cell::new(false) }
+    }
+
+    /// Returns true if the runtime knows of more bytes, or of the end. It takes no system call.
+    fn is_readable(&self) -> bool {
+        self.transport.borrow().tcp().is_some_and(|tcp| tcp.try_io(Interest::READABLE, || Ok(())).is_ok())
     }
 
     /// Reads the next bytes, or none at the orderly end.
@@ -213,6 +221,8 @@ impl<'a> Side<'a> {
 
     /// Sends the orderly end. The bytes before it must arrive even if the connection is closed at once.
     async fn shut_down(&self) -> Result<(), Failure> {
+        // TLS writes its alert first, and then ends the stream below.
+        self.transport.borrow().expect_more();
         let ending = poll_fn(|context| Pin::new(&mut **self.transport.borrow_mut()).poll_shutdown(context));
         ending.await.map_err(|error| self.fail(&error))?;
         self.transport.borrow().set_reset_on_close(false);

@@ -313,6 +313,10 @@ impl<S: Layer> Transport for PrefacedStream<S> {
     /// A sidecar sees a break by the missing end of TLS. That arrives behind the last bytes, which a reset may overtake.
     fn set_reset_on_close(&self, _: bool) {}
 
+    fn expect_more(&self) {
+        self.socket().expect_more();
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         self.socket().take_error()
     }

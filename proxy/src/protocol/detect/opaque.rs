@@ -58,6 +58,10 @@ impl<S: Transport> Transport for Opaque<S> {
         self.stream.set_reset_on_close(is_on);
     }
 
+    fn expect_more(&self) {
+        self.stream.expect_more();
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         self.stream.take_error()
     }

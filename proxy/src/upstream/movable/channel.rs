@@ -167,6 +167,12 @@ impl<S: Transport + 'static> Transport for Channel<S> {
     /// The peer sees a break by the missing end of TLS.
     fn set_reset_on_close(&self, _: bool) {}
 
+    fn expect_more(&self) {
+        if let Self::Movable(handle) = self {
+            handle.0.borrow_mut().expects_more = true;
+        }
+    }
+
     fn take_error(&self) -> Option<io::Error> {
         self.tcp().and_then(Transport::take_error)
     }

@@ -21,8 +21,8 @@ const INBOX_SIZE: usize = 4 << 10;
 const LAST_BYTES: usize = 256 << 10;
 /// Each time a stream keeps this much more, its driver looks for acknowledgements.
 const ACK_LOOKUP_STEP: usize = 1 << 20;
-/// The size of an encrypted alert of TLS 1.3, such as `close_notify`.
-const ALERT_SIZE: usize = 24;
+/// The most bytes that wait for the next write. More would fill many packets anyway.
+const MAX_HELD: usize = 16 << 10;
 
 /// What an end of a stream does when it loses its leg.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,6 +54,8 @@ pub(crate) struct State {
     inbox: Vec<u8>,
     /// A write that waits for what the session does next, so that both pass the gateways in one packet.
     held: Vec<u8>,
+    /// True from [`Transport::expect_more`] until the held bytes are sent.
+    pub(super) expects_more: bool,
     pub(super) driver: Waker,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -76,6 +78,7 @@ impl State {
             account: Account::new(kept),
             inbox: Vec::new(),
             held: Vec::new(),
+            expects_more: false,
             driver: Waker::noop().clone(),
             reader: None,
             writer: None,
@@ -177,8 +180,8 @@ impl State {
         match self.role {
             // A client's first write ends its handshake, and its metadata follows at once.
             Role::Opening if is_first => {}
-            // The end of the stream follows an alert. If it does not, the driver sends these bytes.
-            Role::Client | Role::Server if self.held.len() == ALERT_SIZE => self.driver.wake_by_ref(),
+            // If nothing follows after all, the driver sends these bytes.
+            _ if self.expects_more && self.held.len() <= MAX_HELD => self.driver.wake_by_ref(),
             _ => {
                 self.send_held();
                 self.transmit();
@@ -191,6 +194,7 @@ impl State {
     }
 
     fn send_held(&mut self) {
+        self.expects_more = false;
         let before = self.stream.memory();
         self.stream.send(std::mem::take(&mut self.held));
         if self.stream.memory() / ACK_LOOKUP_STEP > before / ACK_LOOKUP_STEP {
@@ -203,7 +207,9 @@ impl State {
         if self.role == Role::Opening && !self.has_sent() {
             return Poll::Ready(());
         }
-        self.send_held();
+        if !self.expects_more {
+            self.send_held();
+        }
         self.poll_written(cx)
     }
 

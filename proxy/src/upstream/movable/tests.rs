@@ -127,18 +127,35 @@ async fn a_server_waits_for_a_repair_after_the_orderly_end_of_a_lane_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_of_any_small_size_arrives_at_once_without_a_flush_and_before_a_reset() {
+async fn a_write_arrives_at_once_and_before_a_reset_although_more_was_expected() {
     run(async {
-        for size in 1..40 {
-            let (mut client, mut server) = connected();
-            let mut bytes = vec![7; size];
-            sleep(Duration::from_millis(1)).await;
-            client.channel.write_all(&bytes).await.unwrap();
-            timeout(Duration::from_millis(1), server.channel.read_exact(&mut bytes)).await.unwrap().unwrap();
-            client.channel.write_all(&bytes).await.unwrap();
-            client.channel.reset();
-            drop(client.channel);
-            server.channel.read_exact(&mut bytes).await.unwrap();
+        let (mut client, mut server) = connected();
+        sleep(Duration::from_millis(1)).await;
+        client.channel.expect_more();
+        client.channel.write_u8(1).await.unwrap();
+        assert_eq!(timeout(Duration::from_millis(1), server.channel.read_u8()).await.unwrap().unwrap(), 1);
+        client.channel.expect_more();
+        client.channel.write_u8(2).await.unwrap();
+        client.channel.reset();
+        drop(client.channel);
+        assert_eq!(server.channel.read_u8().await.unwrap(), 2);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_small_write_waits_for_an_expected_end() {
+    run(async {
+        for (size, sent_at_once) in [(300, 0), (20_000, 20_000)] {
+            let (near, _far) = duplex(64 << 10);
+            let mut server = start(near, Role::Server);
+            server.channel.write_u8(0).await.unwrap();
+            server.channel.expect_more();
+            server.channel.write_all(&vec![7; size]).await.unwrap();
+            server.channel.flush().await.unwrap();
+            assert_eq!(server.driver.stream().carried(), 1 + sent_at_once);
+            server.channel.shutdown().await.unwrap();
+            assert_eq!(server.driver.stream().carried(), 1 + size as u64);
         }
     })
     .await;
