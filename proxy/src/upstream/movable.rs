@@ -9,6 +9,7 @@ mod channel;
 mod driver;
 mod kept;
 mod registry;
+mod socket_options;
 mod state;
 #[cfg(test)]
 mod tests;

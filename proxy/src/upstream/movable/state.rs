@@ -13,7 +13,10 @@ use isthmus_http::Transport;
 use isthmus_wire::movable::{Stream, Violation};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::kept::{Account, KeptBytes};
+use super::{
+    kept::{Account, KeptBytes},
+    socket_options::{self, MAX_UNSENT},
+};
 
 /// How far the driver reads ahead of the session, to reach the records behind a few unread bytes.
 const INBOX_SIZE: usize = 4 << 10;
@@ -59,6 +62,7 @@ pub(crate) struct State {
     pub(super) driver: Waker,
     reader: Option<Waker>,
     writer: Option<Waker>,
+    has_socket_options: bool,
     pub(super) is_ticking: bool,
     /// True if the session has read since the driver has set its timer.
     pub(super) was_read: bool,
@@ -82,6 +86,7 @@ impl State {
             driver: Waker::noop().clone(),
             reader: None,
             writer: None,
+            has_socket_options: false,
             is_ticking: true,
             was_read: false,
             wants_reset: false,
@@ -200,6 +205,15 @@ impl State {
         if self.stream.memory() / ACK_LOOKUP_STEP > before / ACK_LOOKUP_STEP {
             self.driver.wake_by_ref();
         }
+        if self.stream.unacknowledged().end >= u64::from(MAX_UNSENT) {
+            self.apply_socket_options();
+        }
+    }
+
+    fn apply_socket_options(&mut self) {
+        if !std::mem::replace(&mut self.has_socket_options, true) {
+            self.stream.legs().for_each(socket_options::apply);
+        }
     }
 
     pub(super) fn poll_flush(&mut self, cx: &Context<'_>) -> Poll<()> {
@@ -290,6 +304,7 @@ impl State {
         if self.is_released && self.stream.is_delivered() {
             return self.close();
         }
+        self.apply_socket_options();
         self.stream.tick();
         // No read finds the reset of a leg that is not being read, and the peer waits only so long for a repair.
         let has_unread_leg = self.is_stalled() || !self.stream.is_settled();
