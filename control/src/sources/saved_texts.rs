@@ -110,12 +110,7 @@ impl SavedTexts {
     /// Opens the files, of which `path` is the main file. Returns the state of an earlier run too.
     pub(super) fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
         let segments = segments::beside(&path, SEGMENTS, "the latest valid configuration");
-        let mut chain = vec![];
-        for segment in &segments {
-            // The main file is outdated without a segment, so damage to that sets both aside.
-            disk::or_set_aside(&path, disk::load_versioned::<Changes>(segment.path(), DISK_VERSION))?;
-            chain.push(disk::load_cache::<Changes>(segment.path(), DISK_VERSION)?);
-        }
+        let chain = segments::load::<Changes>(&path, &segments, DISK_VERSION)?;
         let generation = chain.iter().flatten().map(|changes| changes.generation).max().unwrap_or_default();
         let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
         if let Some(saved) = &mut saved {

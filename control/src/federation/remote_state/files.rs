@@ -41,13 +41,10 @@ impl StateFiles {
     /// Fails if a file exists and cannot be read. A damaged file is set aside.
     pub fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
         let segments = segments::beside(&path, SEGMENTS, "the latest statements of other clusters");
-        // Without a segment, the main file may have a root that was retired since. So damage sets both aside.
-        for segment in &segments {
-            disk::or_set_aside(&path, disk::load_versioned::<serde::de::IgnoredAny>(segment.path(), DISK_VERSION))?;
-        }
+        let chain = segments::load(&path, &segments, DISK_VERSION)?;
         let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
-        for segment in &segments {
-            if let (Some(saved), Some(changes)) = (&mut saved, disk::load_cache(segment.path(), DISK_VERSION)?) {
+        if let Some(saved) = &mut saved {
+            for changes in chain.into_iter().flatten() {
                 saved.append(changes);
             }
         }
