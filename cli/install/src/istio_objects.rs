@@ -2,13 +2,15 @@
 //! whose reach differs from that in earlier releases, the refused filters that deny requests, and the objects of kinds
 //! that control does not watch.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use isthmus_access::json::{full_name, text_at};
 use isthmus_chart::settings::Setting;
 use isthmus_config::{
-    analysis::{InputFile, analyze},
+    analysis::{InputFile, Level, Message, analyze},
     compile::root_changes::{self, RootChange},
-    resource::{parse_documents, read_documents},
+    resource::{parse_documents, read_documents, recover_policies},
 };
 use isthmus_core::telemetry::MeshConfig;
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
@@ -91,7 +93,19 @@ fn denials(filters: Vec<Value>) -> Result<Vec<String>> {
     };
     let files: Vec<_> = filters.into_iter().map(as_file).collect();
     let messages = analyze(&files, "default")?.messages;
-    Ok(messages.iter().filter(|message| message.is_denial()).map(|message| message.text()).collect())
+    // The error of an object that cannot be parsed does not say that it has a guard.
+    let mut unparsed: BTreeSet<_> =
+        files.iter().filter(|file| is_unparsed_guard(file)).map(|file| &file.name).collect();
+    for denial in messages.iter().filter(|message| message.is_denial()) {
+        unparsed.remove(&denial.file);
+    }
+    let is_listed =
+        |message: &&Message| message.is_denial() || (message.level == Level::Error && unparsed.contains(&message.file));
+    Ok(messages.iter().filter(is_listed).map(Message::text).collect())
+}
+
+fn is_unparsed_guard(file: &InputFile) -> bool {
+    file.text.iter().flat_map(|text| recover_policies(text)).any(|object| object.source.is_partial)
 }
 
 /// Returns each object of an unsupported kind as `Kind namespace/name`, with what happens without it.
@@ -152,6 +166,18 @@ mod tests {
             "spec": { "lua": { "inlineCode": "function envoy_on_request(r) r:headers():remove('x-user')" } },
         });
         assert_eq!(denials(vec![extension]).unwrap().len(), 1);
+    }
+
+    #[test]
+    fn an_authorizer_that_cannot_be_parsed_is_listed() {
+        for (filter, listed) in [("envoy.ext_authz", 1), ("envoy.gzip", 0)] {
+            let object = json!({
+                "apiVersion": "networking.istio.io/v1alpha3", "kind": "EnvoyFilter",
+                "metadata": { "name": "old", "namespace": "shop" },
+                "spec": { "filters": [{ "filterName": filter }] },
+            });
+            assert_eq!(denials(vec![object]).unwrap().len(), listed, "{filter}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Keeps the security policies of a rejected file from being lost with it.
 //!
 //! A policy that the last valid version of any file has stays as it is there. A new one takes effect if it is valid
-//! itself, and otherwise denies what it selects. An object whose script may be a guard counts as a policy.
+//! itself, and otherwise denies what it selects. A filter that may be a guard counts as a policy.
 //!
 //! The constraints of FailoverPolicies are kept too, and those of an edit are added to the last valid version.
 

@@ -1,4 +1,4 @@
-//! Finds the security policies, guarding scripts and failover constraints of a file that is refused, so that a fault or a
+//! Finds the security policies, guarding filters and failover constraints of a file that is refused, so that a fault or a
 //! limit never opens what they protect.
 
 use std::collections::HashSet;
@@ -15,7 +15,7 @@ use crate::resource::{
     cost::{Cost, MAX_FILE_BYTES},
     duplicates::identity,
     istio::{
-        envoy_filter::{EnvoyFilterSpec, Selector},
+        envoy_filter::{EnvoyFilterSpec, Selector, is_authorizer},
         script,
         security::{KINDS, SecuritySpec},
         traffic_extension::TrafficExtensionSpec,
@@ -30,7 +30,8 @@ const MAX_KEPT_BYTES: usize = 512;
 /// Returns the security policies of a file that is refused: the valid ones as they are written, and each other one as
 /// [`SecuritySpec::Invalid`]. Policies beyond the limit of a file count as invalid. `text` may be that of an
 /// [`Undecodable`](super::Undecodable) file. FailoverPolicies with constraints are returned too, the invalid ones with
-/// nothing but these. So are the objects whose scripts may be guards, of which the invalid ones are marked as partial.
+/// nothing but these. So are the objects with an authorizer or a script that may be a guard, of which the invalid ones
+/// are marked as partial.
 #[must_use]
 pub fn recover_policies(text: &str) -> Vec<Object> {
     // A file that is too large gets no more than the largest valid one.
@@ -62,6 +63,7 @@ pub fn policy_documents(text: &str) -> String {
         if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy", "envoy_on_request", ".Lua", "inlineCode"]
             .iter()
             .any(|word| document.text.contains(word))
+            || mentions_authorizer(document.text)
         {
             let start = kept.len();
             let skipped = document.line.saturating_sub(lines + 2);
@@ -101,7 +103,8 @@ impl Recovery {
 
     fn add_guard(&mut self, line: u64, item: &Node<'_>) {
         let size = measure::size(item);
-        if !item.get("spec").is_some_and(has_guard)
+        let is_envoy_filter = item.text_at(&["kind"]) == Some("EnvoyFilter");
+        if !item.get("spec").is_some_and(|spec| has_guard(spec) || (is_envoy_filter && has_authorizer(spec)))
             || self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some()
         {
             return;
@@ -142,7 +145,13 @@ fn guard_from_text(document: text::DocumentText<'_>) -> Option<Object> {
         document.text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
     let words = content.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let has_unread_source = words.skip_while(|word| !script::holds_sources(word)).any(script::is_unread_source);
-    (has_unread_source || script::is_guard(&content)).then_some(object)
+    (has_unread_source || script::is_guard(&content) || mentions_authorizer(&content)).then_some(object)
+}
+
+/// Returns true if a text may be an EnvoyFilter with an authorizer.
+fn mentions_authorizer(text: &str) -> bool {
+    let mut names = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '.'));
+    text.contains("EnvoyFilter") && names.any(is_authorizer)
 }
 
 /// Turns a result of [`guard_from_text`] into a partial object of its kind. Other objects stay as they are.
@@ -169,6 +178,16 @@ fn has_guard(node: &Node<'_>) -> bool {
     node.text().is_some_and(script::is_guard)
         || (script::holds_sources(&node.key) && has_unread_source(node))
         || node.children().iter().any(has_guard)
+}
+
+fn has_authorizer(node: &Node<'_>) -> bool {
+    // A `match` only says beside which filter another one goes, and a text with spaces is a script.
+    if matches!(&*node.key, "match" | "workloadSelector") {
+        return false;
+    }
+    is_authorizer(&node.key)
+        || node.text().is_some_and(|text| !text.contains(' ') && is_authorizer(text))
+        || node.children().iter().any(has_authorizer)
 }
 
 fn has_unread_source(node: &Node<'_>) -> bool {

@@ -3,9 +3,12 @@
 mod logins;
 mod protocols;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use isthmus_config::compile::{Compiled, finding::Kind};
+use isthmus_config::{
+    compile::{Compiled, finding::Kind},
+    resource::{policy_documents, recover_policies},
+};
 use isthmus_core::{
     model::{
         Resource,
@@ -15,7 +18,7 @@ use isthmus_core::{
     request::filter::Chain,
 };
 
-use crate::compile::support::{Cluster, finding_fields};
+use crate::compile::support::{Cluster, finding_fields, yaml};
 
 fn compile(patches: &[&str]) -> Compiled {
     let head = "apiVersion: networking.istio.io/v1alpha3\nkind: EnvoyFilter\nmetadata: {name: a, namespace: shop}";
@@ -181,6 +184,40 @@ fn a_refused_authorizer_denies_its_requests() {
     }
     let of_custom_policy = authorizer.replace("INSERT_BEFORE", "MERGE");
     assert_eq!(resource(&compile(&[&of_custom_policy])), Filters::default());
+}
+
+/// Returns what remains of an EnvoyFilter whose file is refused.
+fn recovered(spec: &str) -> Vec<Action> {
+    let text = yaml("EnvoyFilter shop/a", "", &format!("spec: {{{spec}}}"));
+    let objects = recover_policies(&text);
+    assert_eq!(recover_policies(&policy_documents(&text)).len(), objects.len(), "in a file that is too large");
+    let mut cluster = Cluster::new("east", &[], &[]);
+    cluster.files.insert("f".into(), Arc::new(objects.into_iter().map(Arc::new).collect()));
+    resource(&cluster.compile()).current().map(|filter| filter.action.clone()).collect()
+}
+
+#[test]
+fn an_authorizer_that_cannot_be_parsed_denies_its_requests() {
+    for config in [OPA, "v3.JwtAuthentication", "v3.OAuth2"] {
+        let authorizer = http_filter("context: SIDECAR_INBOUND", "a", config);
+        for spec in [
+            format!("priority: high, configPatches: [{authorizer}]"),
+            format!("configPatch: [{authorizer}]"),
+            format!("configPatches: {authorizer}"),
+            format!("configPatches: [{authorizer}"),
+        ] {
+            assert_eq!(recovered(&spec), [Action::deny_for_invalid_guard()], "{spec}");
+        }
+    }
+    assert_eq!(recovered("filters: [{filterName: envoy.ext_authz}]"), [Action::deny_for_invalid_guard()]);
+}
+
+#[test]
+fn of_a_refused_file_a_valid_authorizer_is_kept_and_another_filter_is_not() {
+    let authorizer = http_filter("context: SIDECAR_INBOUND", "a", OPA);
+    assert_eq!(recovered(&format!("configPatches: [{authorizer}]")), [filters(&[&authorizer])[0].action.clone()]);
+    let beside = "listener: {filterChain: {filter: {subFilter: {name: envoy.filters.http.jwt_authn}}}}";
+    assert_eq!(recovered(&format!("configPatch: [{}]", http_filter(beside, "a", "v3.GrpcWeb"))), []);
 }
 
 #[test]

@@ -22,7 +22,12 @@ use crate::{
     },
     resource::{
         Body,
-        istio::{envoy_filter::EnvoyFilterSpec, script, traffic_extension::TrafficExtensionSpec, waypoint},
+        istio::{
+            envoy_filter::{EnvoyFilterSpec, is_authorizer},
+            script,
+            traffic_extension::TrafficExtensionSpec,
+            waypoint,
+        },
     },
 };
 
@@ -62,10 +67,8 @@ pub(crate) fn add(
 pub(super) fn needs_authorizer(patch: &Node<'_>) -> bool {
     let names_authorizer = |name: &str, config: &Node<'_>| {
         let kind = config.typed().map(|(kind, _)| kind).unwrap_or_default();
-        name.contains("ext_authz")
-            || kind.starts_with("ExtAuthz")
-            || matches!(kind.as_str(), "JwtAuthentication" | "OAuth2")
-            || [".jwt_authn", ".oauth2"].iter().any(|end| name.ends_with(end))
+        is_authorizer(name)
+            || is_authorizer(&kind)
             || !config.get("requirement_name").or(config.at("value.requirement_name")).is_absent()
     };
     let is_disabled =
