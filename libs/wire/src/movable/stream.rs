@@ -138,7 +138,7 @@ impl<T> Stream<T> {
     ///
     /// # Errors
     /// The first error of `write`. The caller then reads what is left, and calls [`Self::mark_broken`].
-    pub fn transmit<E>(&mut self, mut write: impl FnMut(&mut T, [&[u8]; 2]) -> Result<usize, E>) -> Result<(), E> {
+    pub fn transmit<E>(&mut self, mut write: impl FnMut(&mut T, [&[u8]; 3]) -> Result<usize, E>) -> Result<(), E> {
         if self.is_broken || self.has_peer_closed {
             return Ok(());
         }

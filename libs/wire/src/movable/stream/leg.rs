@@ -5,9 +5,6 @@ use super::{
     send_buffer::Chunk,
 };
 
-/// Data up to this size, such as the end of TLS, is copied among the records, so that those behind it share its write.
-const MAX_COPIED: usize = 32;
-
 pub(super) struct Leg<T> {
     pub(super) io: T,
     pub(super) number: u64,
@@ -22,7 +19,7 @@ pub(super) struct Leg<T> {
     payload: Option<Chunk>,
     /// Records that are written after `payload`.
     tail: Vec<u8>,
-    /// The written bytes of `head` and `payload`.
+    /// The written bytes of `head`, `payload` and `tail`.
     written: usize,
 }
 
@@ -62,33 +59,38 @@ impl<T> Leg<T> {
     /// Queues data. The leg must have no other payload.
     pub(super) fn queue_data(&mut self, chunk: Chunk) {
         self.queue(Record::Data(chunk.len() as u64));
-        if chunk.len() <= MAX_COPIED {
-            self.head.extend_from_slice(&chunk);
-        } else {
-            self.payload = Some(chunk);
-        }
+        self.payload = Some(chunk);
     }
 
     /// Writes what is queued. Returns false if some of it has to wait.
     pub(super) fn flush<E>(
         &mut self,
-        write: &mut impl FnMut(&mut T, [&[u8]; 2]) -> Result<usize, E>,
+        write: &mut impl FnMut(&mut T, [&[u8]; 3]) -> Result<usize, E>,
     ) -> Result<bool, E> {
         while !self.is_flushed() {
-            let head = self.head.get(self.written..).unwrap_or_default();
-            let from = self.written.saturating_sub(self.head.len());
-            let payload = self.payload.as_ref().and_then(|chunk| chunk.get(from..)).unwrap_or_default();
-            match write(&mut self.io, [head, payload])? {
+            let payload = self.payload.as_deref().map(Vec::as_slice).unwrap_or_default();
+            let parts = [self.head.as_slice(), payload, self.tail.as_slice()];
+            let length: usize = parts.iter().map(|part| part.len()).sum();
+            match write(&mut self.io, skip(parts, self.written))? {
                 0 => return Ok(false),
-                written if written < head.len() + payload.len() => self.written += written,
+                written if self.written + written < length => self.written += written,
                 _ => {
                     self.written = 0;
                     self.payload = None;
                     self.head.clear();
-                    self.head.append(&mut self.tail);
+                    self.tail.clear();
                 }
             }
         }
         Ok(true)
     }
+}
+
+/// Leaves out the first `count` bytes of consecutive parts.
+fn skip(parts: [&[u8]; 3], mut count: usize) -> [&[u8]; 3] {
+    parts.map(|part| {
+        let rest = part.get(count..).unwrap_or_default();
+        count = count.saturating_sub(part.len());
+        rest
+    })
 }

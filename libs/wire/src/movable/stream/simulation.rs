@@ -277,3 +277,16 @@ fn a_pinned_stream_keeps_nothing_and_ends_without_acknowledgements() {
     }
     world.run_until("its delivery", |end, _| end.sent > 0 && end.stream.is_delivered() && end.stream.memory() == 0);
 }
+
+#[test]
+fn the_last_data_and_its_end_take_one_write() {
+    let mut stream = Stream::new(());
+    stream.send(vec![7; 600]);
+    stream.end();
+    let mut writes = 0;
+    let result = stream.transmit(|(), parts| {
+        writes += 1;
+        Ok::<usize, ()>(parts.concat().len())
+    });
+    assert_eq!((result, writes, stream.is_flushed()), (Ok(()), 1, true));
+}
