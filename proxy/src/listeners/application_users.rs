@@ -3,16 +3,20 @@
 
 use std::{
     cell::{Cell, RefCell},
+    mem::MaybeUninit,
     rc::Rc,
 };
 
 use isthmus_http::{Body, Refusal, Request, Response, Service, StatusCode, Transport};
 use isthmus_runtime::socket_owner::SocketOwners;
+use socket2::SockRef;
 use tokio::net::TcpStream;
 
 use crate::{
+    clock::now,
     config::Config,
     error::Error,
+    log_limit::LogLimit,
     protocol::http_server::{drain_announced, serve_http},
     security::refusal_reason::RefusalReason,
     worker::Worker,
@@ -48,8 +52,16 @@ impl ApplicationUsers {
         let (Ok(from), Ok(to)) = (stream.peer_addr(), stream.local_addr()) else { return false };
         match self.owners.borrow_mut().find(from, to) {
             Ok(owner) if is_allowed(allowed, owner, to.ip().is_loopback()) => true,
+            // Admitting it would let every user send in the workload's name, by closing quickly.
+            Ok(None) => {
+                static LOG_LIMIT: LogLimit = LogLimit::new();
+                if has_data(stream) && LOG_LIMIT.allows(now()) {
+                    tracing::warn!(%to, "a client closed before its user was known, so its data is dropped; let it wait for the server's end, or allow all users with --allow-user '*'");
+                }
+                false
+            }
             Ok(user) => {
-                if user.is_some() && self.reported.replace(user) != user {
+                if self.reported.replace(user) != user {
                     tracing::warn!(user, %to, "a user is refused; allow it with --allow-user, or in application_users");
                 }
                 false
@@ -66,6 +78,11 @@ impl ApplicationUsers {
 /// loopback, and happens only if the configuration has an address that others reach.
 fn is_allowed(allowed: &[u32], owner: Option<u32>, is_loopback: bool) -> bool {
     owner.map_or(!is_loopback, |user| allowed.contains(&user))
+}
+
+/// Tells a sender from a check of the port, which only connects and closes.
+fn has_data(stream: &TcpStream) -> bool {
+    matches!(SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]), Ok(1..))
 }
 
 /// Counts a refused connection and resets it.
