@@ -19,6 +19,7 @@ use std::{
 use quinn::congestion::{BbrConfig, Controller, ControllerFactory, ControllerMetrics};
 use quinn_proto::RttEstimator;
 
+pub(crate) use self::limit::UNACKNOWLEDGED_PACKETS;
 use self::limit::WindowLimit;
 use crate::black_hole::FULL_PACKET;
 
@@ -127,7 +128,7 @@ impl Controller for BoundedController {
         if self.signals.allows_probe.load(Relaxed) {
             return u64::MAX;
         }
-        self.inner.window().min(self.max_window)
+        self.inner.window().max(self.limit.floor()).min(self.max_window)
     }
 
     fn metrics(&self) -> ControllerMetrics {
@@ -151,5 +152,26 @@ impl Controller for BoundedController {
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn bbrs_smallest_window_is_raised_and_most_on_a_short_path() {
+        for (rtt_ms, packets) in [(1, 32), (50, 5)] {
+            let now = Instant::now();
+            let mut smallest = BbrConfig::default();
+            smallest.initial_window(4 * 1200);
+            let inner = Arc::new(smallest).build(now, 1200);
+            let mut limit = WindowLimit::new(now, now, 1200);
+            limit.on_ack(now + Duration::from_millis(rtt_ms), now, 100, false);
+            let controller = BoundedController { inner, max_window: limit.window(), limit, signals: Arc::default() };
+            assert_eq!(controller.window(), packets * 1200, "at {rtt_ms} ms");
+        }
     }
 }

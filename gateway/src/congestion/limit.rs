@@ -12,6 +12,12 @@ use std::{
 
 use super::delivery_rate::DeliveryRate;
 
+/// The packets that a peer may leave unacknowledged until it has something to send itself, or 25 ms have passed. With the
+/// default of one, two small requests in a row already cost a packet that carries nothing else.
+pub(crate) const UNACKNOWLEDGED_PACKETS: u32 = 3;
+/// With a smaller window, each flight would wait for these 25 ms. One more packet makes the peer acknowledge at once, and
+/// quinn does not send the packet that would fill the window.
+const FLOOR_PACKETS: u64 = UNACKNOWLEDGED_PACKETS as u64 + 2;
 /// The smallest limit, so that the first burst on a quiet tunnel is sent at once.
 const MIN_WINDOW_PACKETS: u64 = 32;
 /// A round lasts one round trip, and this long at least.
@@ -202,6 +208,15 @@ impl WindowLimit {
         } else {
             LOW_GAIN
         }
+    }
+
+    /// Returns the bytes that may be in flight whatever BBR says.
+    ///
+    /// On a short path, BBR goes down to four packets whenever it measures the round trip. quinn sends no acknowledgement
+    /// while its own window is full, so two such senders would wait for each other until a timer expires.
+    pub(super) fn floor(&self) -> u64 {
+        let packets = if self.min_rtt() < MIN_ROUND { MIN_WINDOW_PACKETS } else { FLOOR_PACKETS };
+        packets * u64::from(self.mtu)
     }
 
     /// Returns the limit in bytes.

@@ -22,7 +22,7 @@ use super::{
     udp::{Socket, steering::Steering},
 };
 use crate::{
-    congestion::{BoundedBbr, Signals},
+    congestion::{BoundedBbr, Signals, UNACKNOWLEDGED_PACKETS},
     error::Error,
     workers::Workers,
 };
@@ -36,10 +36,6 @@ const ANONYMOUS_WINDOW: u32 = 256 * 1024;
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 /// The bytes that the kernel is asked to buffer for a socket. A burst that does not fit is lost.
 pub const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
-/// The packets that a peer may leave unacknowledged until it has something to send itself, or 25 ms have passed. With the
-/// default of one, two small requests in a row already cost a packet that carries nothing else.
-/// It stays below the four packets of BBR's smallest window, which would otherwise wait for the timer.
-const UNACKNOWLEDGED_PACKETS: u32 = 3;
 /// The length of the secret in the state directory, in bytes.
 const SECRET_LENGTH: usize = 64;
 
