@@ -67,6 +67,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
         reason: request.reason.clone(),
         close_connections: request.close_connections,
     };
+    let requested_at = Instant::now();
     let (control, started) = operations::send_to_first(&controls, &start).await?;
     let prints_progress = query.output.is_table();
     if prints_progress {
@@ -77,6 +78,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
         observed: &observed,
         control,
         started: &started,
+        requested_at,
         started_at: Instant::now(),
         duration: request.duration,
         prints_progress,
@@ -112,6 +114,8 @@ struct Drill<'a> {
     observed: &'a ControlPlanes,
     control: &'a ControlPlane,
     started: &'a Started,
+    /// Control counts the duration from some moment between this and `started_at`, when its response arrived.
+    requested_at: Instant,
     started_at: Instant,
     duration: Duration,
     prints_progress: bool,
@@ -164,6 +168,6 @@ impl Drill<'_> {
         // Only the cluster that started the drill knows for certain whether it was cancelled.
         let (_, of_origin) = operations.iter().find(|(cluster, _)| *cluster == self.control.cluster)?;
         let has_ended = !of_origin.iter().any(|row| is_this_drill(&row));
-        (has_ended && self.started_at.elapsed() < self.duration).then_some(DrillEnd::Cancelled)
+        (has_ended && self.requested_at.elapsed() < self.duration).then_some(DrillEnd::Cancelled)
     }
 }
