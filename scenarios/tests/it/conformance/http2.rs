@@ -11,8 +11,9 @@ use tokio::{io::BufReader, net::TcpListener, process::Command};
 
 use crate::conformance::{finish, go_tools::GoTools};
 
-/// Seconds that h2spec waits for a frame. Only cases that fail take as long.
-const FRAME_TIMEOUT: &str = "5";
+/// Seconds that h2spec waits for a frame. One case opens as many streams as the server allows, and on a busy machine a
+/// debug build still works on those when the next case connects.
+const FRAME_TIMEOUT: &str = "20";
 
 /// Starts a server that speaks HTTP/2 and nothing else. Servers that also speak HTTP/1.1 answer an invalid preface in
 /// HTTP/1.1, which h2spec does not accept.
