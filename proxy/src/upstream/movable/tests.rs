@@ -129,6 +129,24 @@ async fn a_server_waits_for_a_repair_after_the_orderly_end_of_a_lane_only() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_of_any_small_size_arrives_at_once_without_a_flush_and_before_a_reset() {
+    run(async {
+        for size in 1..40 {
+            let (mut client, mut server) = connected();
+            let mut bytes = vec![7; size];
+            sleep(Duration::from_millis(1)).await;
+            client.channel.write_all(&bytes).await.unwrap();
+            timeout(Duration::from_millis(1), server.channel.read_exact(&mut bytes)).await.unwrap().unwrap();
+            client.channel.write_all(&bytes).await.unwrap();
+            client.channel.reset();
+            drop(client.channel);
+            server.channel.read_exact(&mut bytes).await.unwrap();
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_arrives_at_once_and_before_a_reset_although_more_was_expected() {
     run(async {
         let (mut client, mut server) = connected();
