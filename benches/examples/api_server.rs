@@ -20,7 +20,7 @@ use isthmus_benches::{
     http::{self, Target},
     process::Process,
 };
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Value, json};
 
 use self::support::Mesh;

@@ -23,7 +23,7 @@ use isthmus_benches::{
     http::{self, Target},
     process::Process,
 };
-use isthmus_core::{name::SpiffeId, ports};
+use isthmus_mesh::{name::SpiffeId, ports};
 use isthmus_runtime::{config::Common, drain::Drain, enrolment, grpc, identity::Identity, tls::AllowedPeers};
 use isthmus_wire::{
     buckets,
@@ -191,7 +191,7 @@ impl Mesh {
                 .mesh
                 .as_str()
                 .parse()
-                .map(|mesh| isthmus_core::name::ClusterName::trust_domain(&cluster, &mesh))?,
+                .map(|mesh| isthmus_mesh::name::ClusterName::trust_domain(&cluster, &mesh))?,
             namespace: "bench",
             service_account: "load",
             workload: "load",

@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use anyhow::{Context, Result};
 use clap_mangen::Man;
-use isthmus_core::selector::RELEASE;
+use isthmus_mesh::selector::RELEASE;
 
 /// Writes `isthmus.1`, `isthmus-up.1` and so on.
 ///

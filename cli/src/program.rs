@@ -4,7 +4,7 @@
 use std::{io::Write, path::Path, process::ExitCode};
 
 use anyhow::Context;
-use isthmus_core::name::ClusterDomain;
+use isthmus_mesh::name::ClusterDomain;
 use isthmus_output::stderr::format_error;
 use isthmus_runtime::{config::ConfigError, version};
 

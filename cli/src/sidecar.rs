@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use isthmus_args::ProxyArgs;
-use isthmus_core::interception::SIDECAR_ID;
+use isthmus_mesh::interception::SIDECAR_ID;
 use isthmus_proxy::pod;
 use isthmus_runtime::process;
 

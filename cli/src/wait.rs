@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use isthmus_args::WaitArgs;
 use isthmus_capture::{Options, Settings, gate::Gate};
-use isthmus_core::{
+use isthmus_mesh::{
     model::node_pod::{MAX_OPTION_BYTES, are_within_limit},
     ports::GATE_LISTENER,
 };

@@ -13,7 +13,7 @@ use axum::{
     response::{self, IntoResponse, Response},
     routing::{delete, get, post},
 };
-use isthmus_core::name::{ClusterName, InvalidName};
+use isthmus_mesh::name::{ClusterName, InvalidName};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -13,7 +13,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use isthmus_ca::{Ca, CaError, PluginCa, Settings, TokenReviewer};
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{drain::Drain, identity::Identity};
 use isthmus_wire::identity::certificate_authority_server::CertificateAuthorityServer;
 use parking_lot::Mutex;

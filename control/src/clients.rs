@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::name::{SYSTEM_NAMESPACE, SpiffeId};
+use isthmus_mesh::name::{SYSTEM_NAMESPACE, SpiffeId};
 use isthmus_wire::feed::TrustReport;
 use serde::Serialize;
 

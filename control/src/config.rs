@@ -5,9 +5,9 @@ mod address;
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 pub use self::address::{Address, InvalidAddress};
-use isthmus_core::{model::istio::Installation, statement::GatewayAddresses, telemetry::MeshConfig};
 use isthmus_dashboard::api::Prices;
 use isthmus_kubernetes::ApiServerConfig;
+use isthmus_mesh::{model::istio::Installation, statement::GatewayAddresses, telemetry::MeshConfig};
 use isthmus_runtime::config::Common;
 use serde::{Deserialize, Serialize};
 

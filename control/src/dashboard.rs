@@ -32,7 +32,7 @@ use axum::{
     routing::get,
 };
 pub use isthmus_api::dashboard::{RELAYED_PAGE_TYPE, guard, refusal};
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{admin::Certificates, drain::Drain, http1, listen};
 use tokio::{net::TcpListener, task::JoinSet};
 

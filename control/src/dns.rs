@@ -6,7 +6,7 @@ mod imports;
 
 use std::{net::SocketAddr, sync::Arc};
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{
     config::Common,
     dns::{self, HostTable, Zone},

@@ -61,7 +61,7 @@ pub enum Error {
     Metrics(#[from] prometheus::Error),
     /// A name is invalid.
     #[error(transparent)]
-    Name(#[from] isthmus_core::name::InvalidName),
+    Name(#[from] isthmus_mesh::name::InvalidName),
 }
 
 impl From<isthmus_kubernetes::client::ClientError> for Error {

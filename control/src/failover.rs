@@ -1,5 +1,5 @@
 //! Failover in one cluster: the operations in force, the results of recent requests, rate limits, and the share that
-//! follows for each cluster and service. [`isthmus_core::failover`] decides; this module collects its inputs and keeps
+//! follows for each cluster and service. [`isthmus_mesh::failover`] decides; this module collects its inputs and keeps
 //! its results.
 //!
 //! ```text
@@ -33,7 +33,7 @@ use std::{
 };
 
 use isthmus_config::compile::{FailoverByService, Resources};
-use isthmus_core::{
+use isthmus_mesh::{
     failover::steering::SavedState,
     model::{self, ConnectionRules, Drained, Resource, SpillRules},
     name::{ClusterName, ServiceName},

@@ -17,8 +17,8 @@ mod turn;
 
 use std::sync::Arc;
 
-use isthmus_core::name::{SpiffeId, TrustDomain};
 use isthmus_kubernetes::events::Event;
+use isthmus_mesh::name::{SpiffeId, TrustDomain};
 use isthmus_runtime::{drain::Drain, grpc::PeerIdentity};
 use isthmus_wire::feed::{FeedRequest, FeedResponse, feed_server};
 use tokio::sync::{Semaphore, mpsc};

@@ -1,7 +1,7 @@
 //! The health of remote clusters (docs/architecture/decisions.md, 25 and 26).
 //!
 //! There are two signals for each cluster: its paths, as local gateways report them, and its heartbeats, measured on
-//! the local monotonic clock. [`isthmus_core::failover::FailureDetector`] decides from them. This module collects its
+//! the local monotonic clock. [`isthmus_mesh::failover::FailureDetector`] decides from them. This module collects its
 //! inputs and keeps its results.
 
 mod known_addresses;
@@ -12,13 +12,13 @@ mod tracked_cluster;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_dashboard::{api::LinkFinding, clip};
+use isthmus_mesh::{
     failover::{FailureDetector, STABLE_TIME, rtt::RttEstimator},
     model::ClusterHealth,
     name::ClusterName,
     statement::{Heartbeat, Version},
 };
-use isthmus_dashboard::{api::LinkFinding, clip};
 use isthmus_wire::feed::{ClusterLoadReport, PathReport};
 
 use self::tracked_cluster::{LastHeartbeat, TrackedCluster};

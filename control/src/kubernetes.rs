@@ -13,7 +13,6 @@ use isthmus_ca::{
     plugin::{FileContents, only_ca_entries},
     shared,
 };
-use isthmus_core::name::TrustDomain;
 use isthmus_kubernetes::{
     ApiServerConfig, Client, Topology,
     events::{self, Event},
@@ -23,6 +22,7 @@ use isthmus_kubernetes::{
     state_configmap::StateConfigMap,
     webhook_ca_bundle, webhook_removal,
 };
+use isthmus_mesh::name::TrustDomain;
 use isthmus_runtime::{admin::Certificates, drain::Drain, federation_key};
 use prometheus::Registry;
 use tokio::{

@@ -9,8 +9,8 @@ use isthmus_config::{
     },
     resource::{ObjectError, ParsedFile, parse_changed_documents},
 };
-use isthmus_core::persistent_map::PersistentMap;
 use isthmus_kubernetes::Topology;
+use isthmus_mesh::persistent_map::PersistentMap;
 use serde::{Deserialize, Serialize};
 
 /// The objects of a file.

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::request::rate_limit::{Buckets, Grant};
+use isthmus_mesh::request::rate_limit::{Buckets, Grant};
 use isthmus_runtime::{
     grpc::PeerIdentity,
     identity::Identity,
@@ -111,7 +111,7 @@ impl RateLimits for Service {
 #[cfg(test)]
 mod tests {
     use isthmus_ca::{Ca, Settings};
-    use isthmus_core::{model::filter::Bucket, name::SpiffeId};
+    use isthmus_mesh::{model::filter::Bucket, name::SpiffeId};
     use isthmus_runtime::{
         drain::Drain,
         grpc, listen,

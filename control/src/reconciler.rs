@@ -39,8 +39,8 @@ use std::{
 };
 
 use isthmus_config::compile::{self, AddressIndexes};
-use isthmus_core::statement::Heartbeat;
 use isthmus_kubernetes::Topology;
+use isthmus_mesh::statement::Heartbeat;
 use isthmus_runtime::{disk, drain::Drain, readiness::Condition};
 use isthmus_wire::federation::FederationStatus;
 use tokio::{

@@ -19,7 +19,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{model::EndpointState, name::EndpointId, persistent_map::PersistentMap};
+use isthmus_mesh::{model::EndpointState, name::EndpointId, persistent_map::PersistentMap};
 
 use self::ambient::{Claim, Claims};
 pub use self::registration::{RegisteredWorkload, RegistrationError, check};
@@ -224,7 +224,7 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::name::SpiffeId;
+    use isthmus_mesh::name::SpiffeId;
 
     use super::*;
 

@@ -6,7 +6,7 @@ mod verify;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::{changed_keys, is_same},
     failover::operators,
     name::{ClusterName, TrustDomain},

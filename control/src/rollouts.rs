@@ -1,4 +1,4 @@
-//! The rollouts of all services: applies [`isthmus_core::rollout`] to what was compiled, and keeps the answers for the
+//! The rollouts of all services: applies [`isthmus_mesh::rollout`] to what was compiled, and keeps the answers for the
 //! controllers and the statuses for the other clusters. It has no I/O, and takes the time as an argument.
 //!
 //! Every replica decides by itself, so that each can answer. The active replica sends its trackers to the others, so all
@@ -15,7 +15,7 @@ use std::{
 };
 
 use isthmus_config::compile::{self, Contents, ServiceRollout};
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     persistent_map::PersistentMap,
     rollout::{Cause, ClusterReport, Inputs, Peer, ServiceReport, Status, Tracker, Verdict},

@@ -7,8 +7,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use isthmus_ca::Ca;
-use isthmus_core::{name::SpiffeId, ports};
 use isthmus_kubernetes::request_metrics;
+use isthmus_mesh::{name::SpiffeId, ports};
 use isthmus_runtime::{
     admin::Admin,
     drain::Drain,
@@ -123,7 +123,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let (snapshots, heartbeats) = (reconciler.snapshots(), reconciler.heartbeats());
     let dump = move || {
         let dump = |snapshot: &Snapshot| {
-            isthmus_core::model::without_secrets(dump_snapshot(snapshot, heartbeats.borrow().as_ref()))
+            isthmus_mesh::model::without_secrets(dump_snapshot(snapshot, heartbeats.borrow().as_ref()))
         };
         snapshots.borrow().as_deref().map_or(serde_json::Value::Null, dump)
     };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::pending::Pending;
 use isthmus_wire::feed::{FeedResponse, TraceRequest, TraceResult};
 use parking_lot::Mutex;

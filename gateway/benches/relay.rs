@@ -24,7 +24,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::statement::Consumers;
+use isthmus_mesh::statement::Consumers;
 use support::{Cluster, Running, call_until, header, reviews};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

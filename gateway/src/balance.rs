@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::rendezvous,
     model::{Endpoint, EndpointState, HashTableKind},
     name::EndpointId,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::{
     context::Context,

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use isthmus_core::name::EndpointId;
+use isthmus_mesh::name::EndpointId;
 use parking_lot::Mutex;
 
 /// Open connections by endpoint. Clones share the counts.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::{drain::Drain, feed::RefusalLog, identity::Identity, pod_dialer::PodDialer, slots::Slots};
 use isthmus_wire::{datagram::IDLE_TIMEOUT, tunnel::Lanes};
 use tokio::{

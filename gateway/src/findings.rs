@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::feed::PathFinding;
 
 use crate::{selection::Setback, transport::Transport};

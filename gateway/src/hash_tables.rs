@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, HashTableKind},
     name::ServiceName,
     request::hash_table::{HashTable, MAX_LISTED_MEMBERS, MAX_SIZE, Member},
@@ -142,7 +142,7 @@ impl<'a> StreamTable<'a> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::EndpointState;
+    use isthmus_mesh::model::EndpointState;
 
     use super::*;
 

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::{Buf, BytesMut};
-use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
+use isthmus_mesh::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_wire::tunnel::{Accept, Header, Purpose, Reason, Refuse};
 use tokio::net::TcpStream;
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
+use isthmus_mesh::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Accept, Header, OpenResponse, Purpose, Reason, Refuse, open_response},

@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
+use isthmus_mesh::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_runtime::{gateway_credential, listen, slots::Slot};
 use isthmus_wire::{
     frame::{self, Kind},

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::{
     WIRE_VERSIONS,
     frame::{self, FrameError, Kind},

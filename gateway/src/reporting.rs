@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::{
     feed::{PathFinding, PathReport, Report},
     wall_clock::{millis, to_unix_ms},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{
     admin::Admin,
     drain::Drain,

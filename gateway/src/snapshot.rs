@@ -13,7 +13,7 @@ use std::{
 use arc_swap::ArcSwap;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Endpoint, Endpoints, RemoteCluster, Resource, Service, Splits, UdpTargets, Workload,
         cluster_proxy::{Replicas, ServedEndpoints},
@@ -312,7 +312,7 @@ fn remove(snapshot: &mut Snapshot, key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::{model::ClusterHealth, statement::GatewayAddresses};
+    use isthmus_mesh::{model::ClusterHealth, statement::GatewayAddresses};
 
     use super::*;
 

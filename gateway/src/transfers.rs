@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::{ClusterName, ServiceName, SpiffeId};
+use isthmus_mesh::name::{ClusterName, ServiceName, SpiffeId};
 use isthmus_wire::{feed::TransferReport, tunnel::Header};
 use parking_lot::Mutex;
 

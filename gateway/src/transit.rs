@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::tunnel::{Accept, Header, Purpose, Reason, Refuse};
 
 use crate::{

@@ -17,7 +17,7 @@ use std::{
     time::Instant,
 };
 
-use isthmus_core::name::{ClusterName, TrustDomain};
+use isthmus_mesh::name::{ClusterName, TrustDomain};
 use isthmus_wire::tunnel::Lanes;
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch};

@@ -21,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::{model::RemoteCluster, name::ClusterName};
+use isthmus_mesh::{model::RemoteCluster, name::ClusterName};
 use isthmus_wire::tunnel::TransitOffer;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};

@@ -1,6 +1,6 @@
 //! Tells of what has happened to a pod in one place, so that metrics, log and Events cannot disagree.
 
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_runtime::feed::{CaptureEvent, Report, Reporter, capture_event::Kind};
 
 use crate::{metrics::Metrics, pods::Event};

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, io, net::IpAddr};
 
-use isthmus_core::model::node_pod::{DnsPolicy, Gate};
+use isthmus_mesh::model::node_pod::{DnsPolicy, Gate};
 use isthmus_runtime::dns;
 
 use crate::procfs::Procfs;

@@ -14,7 +14,7 @@ use std::{
 };
 
 use isthmus_capture::{Ensured, Options, Settings};
-use isthmus_core::{model::node_pod::Gate, ports};
+use isthmus_mesh::{model::node_pod::Gate, ports};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::sync::{Semaphore, oneshot};
 

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::model::{NodePod, node_pod::Mode};
+use isthmus_mesh::model::{NodePod, node_pod::Mode};
 use serde::Serialize;
 
 use crate::{namespace::Outcome, procfs::Sandbox};

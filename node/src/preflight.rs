@@ -9,7 +9,7 @@ use isthmus_capture::{
     ambient::{self, ListenerPorts, Rules},
     probes,
 };
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use rustix::thread::UnshareFlags;
 use serde_json::json;
 

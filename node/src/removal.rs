@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use hickory_resolver::{ResolverBuilder, TokioResolver};
-use isthmus_core::name::{ClusterDomain, SYSTEM_NAMESPACE};
 use isthmus_kubernetes::{
     ApiServerConfig,
     kubectl::{dynamic::DynamicClient, reference::Reference},
 };
+use isthmus_mesh::name::{ClusterDomain, SYSTEM_NAMESPACE};
 use isthmus_runtime::{drain::Drain, logs::OnChange};
 use serde_json::Value;
 use tokio::{

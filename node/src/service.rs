@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::model::{NodePod, Resource, node_pod::Mode};
+use isthmus_mesh::model::{NodePod, Resource, node_pod::Mode};
 use isthmus_runtime::{
     feed::{Update, Updates},
     readiness::Condition,

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     interception::InterceptionMode,
     model::{CapturedPorts, Endpoint, cluster_proxy::SERVICE_ACCOUNT, ingress::Topology, is_default},
     name, ports,
@@ -142,7 +142,7 @@ pub struct Ingress {
     /// What is in front of it. None: as in the mesh configuration.
     pub topology: Option<Topology>,
     /// How long it takes new connections after the start of a drain. None: as in the mesh configuration.
-    #[serde(with = "isthmus_core::duration::optional_text", skip_serializing_if = "Option::is_none")]
+    #[serde(with = "isthmus_mesh::duration::optional_text", skip_serializing_if = "Option::is_none")]
     pub termination_drain_duration: Option<Duration>,
 }
 

@@ -27,8 +27,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::{EndpointId, SpiffeId};
 use isthmus_http::{ReadAhead, Transport, batching::TLS_SEND_BUFFER};
+use isthmus_mesh::name::{EndpointId, SpiffeId};
 use isthmus_runtime::{
     slots::Slots,
     tls::{self, VerifiedPeer},

@@ -10,7 +10,8 @@ mod settings;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::{ReadAhead, Rewind, Transport};
+use isthmus_mesh::{
     model::{
         StreamRoute,
         filter::{Direction, ProxyHeader},
@@ -21,7 +22,6 @@ use isthmus_core::{
         proxy_protocol::{self, Header},
     },
 };
-use isthmus_http::{ReadAhead, Rewind, Transport};
 use isthmus_runtime::{slots::Slot, tls};
 use tokio::{io::AsyncReadExt, net::TcpStream};
 use tokio_rustls::TlsAcceptor;

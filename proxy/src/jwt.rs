@@ -33,8 +33,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use isthmus_core::{jwt::JwtRule, request::claims::Claims};
 use isthmus_http::{Method, RequestHead};
+use isthmus_mesh::{jwt::JwtRule, request::claims::Claims};
 use isthmus_runtime::wall_clock::unix_ms;
 use parking_lot::Mutex;
 

@@ -8,7 +8,7 @@
 //! ```
 //! Each worker is a thread with its own listeners, connections and metric handles. Only what must hold for the whole
 //! process, such as the open requests of an endpoint, is shared (docs/architecture/decisions.md, 20). The decisions themselves are
-//! pure functions of `isthmus-core`. Without an application, the same code is an ingress, or the cluster proxy for pods
+//! pure functions of `isthmus-mesh`. Without an application, the same code is an ingress, or the cluster proxy for pods
 //! without a sidecar. For many workloads at once, it is the proxy of a node.
 //!
 //! A module imports only modules that stand below it in this table.

@@ -14,13 +14,13 @@ mod transparent;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::{Method, Refusal, Request, Response, Service, Transport};
+use isthmus_mesh::{
     model::{filter::Direction, port_protocol},
     name::HostScope,
     ports,
     statement::Protocol,
 };
-use isthmus_http::{Method, Refusal, Request, Response, Service, Transport};
 use isthmus_runtime::{
     drain::Drain,
     keepalive, listen,

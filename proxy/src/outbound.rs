@@ -11,11 +11,11 @@ pub(crate) mod udp;
 
 use std::{net::SocketAddr, pin::pin, rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::{Body, Exchange, Headers, Refusal, Request, RequestHead, Response, Target as RequestTarget};
+use isthmus_mesh::{
     name::{HostScope, ServiceName},
     request::{response_flag::ResponseFlag, route::split_authority},
 };
-use isthmus_http::{Body, Exchange, Headers, Refusal, Request, RequestHead, Response, Target as RequestTarget};
 
 pub(crate) use self::passthrough::{StaticUpstream, block_connect, is_mesh_host, real_address};
 use crate::{

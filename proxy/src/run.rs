@@ -4,7 +4,7 @@ mod workers;
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{
     admin::{Admin, Quit},
     drain::Drain,

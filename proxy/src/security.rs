@@ -28,8 +28,8 @@ mod trailers;
 
 use std::rc::Rc;
 
-use isthmus_core::single_active::Access;
 use isthmus_http::Request;
+use isthmus_mesh::single_active::Access;
 
 pub(crate) use self::{
     arrival::Arrival,

@@ -54,7 +54,7 @@ use std::{
     },
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
@@ -331,7 +331,7 @@ impl Snapshot {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use isthmus_core::{model::Resource, name::Locality};
+    use isthmus_mesh::{model::Resource, name::Locality};
     use isthmus_runtime::{config::Common, feed::Upsert};
 
     /// Returns a resource as the feed delivers it.

@@ -26,8 +26,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use isthmus_core::{interception::InterceptionMode, model::CapturedPorts, name::ClusterName};
 use isthmus_http::Transport;
+use isthmus_mesh::{interception::InterceptionMode, model::CapturedPorts, name::ClusterName};
 use isthmus_runtime::{
     admin::Certificates,
     drain::Drain,

@@ -10,12 +10,6 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_ca::{Ca, Settings};
-use isthmus_core::{
-    model::{ClusterHealth, RemoteCluster, Resource},
-    name::SpiffeId,
-    ports,
-    statement::{Content, GatewayAddresses, Heartbeat},
-};
 use isthmus_dashboard::summary::Summary;
 use isthmus_federation::token::Token;
 use isthmus_gateway::{
@@ -26,6 +20,12 @@ use isthmus_gateway::{
     workers::Threads,
 };
 use isthmus_localmesh::plan::MESH_DOMAIN;
+use isthmus_mesh::{
+    model::{ClusterHealth, RemoteCluster, Resource},
+    name::SpiffeId,
+    ports,
+    statement::{Content, GatewayAddresses, Heartbeat},
+};
 use isthmus_runtime::{
     drain::Drain,
     grpc,

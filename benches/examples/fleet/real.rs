@@ -13,7 +13,6 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use isthmus_benches::process::Process;
 use isthmus_client::{admin, federation};
-use isthmus_core::ports;
 use isthmus_federation::{Timing, backup, state::State};
 use isthmus_localmesh::{
     address_plan::NetworkMode,
@@ -24,6 +23,7 @@ use isthmus_localmesh::{
     },
     state::StateDir,
 };
+use isthmus_mesh::ports;
 use isthmus_runtime::parent_death::PARENT_PID_VAR;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;

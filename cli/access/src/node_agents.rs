@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use chrono::DateTime;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::names::WAIT_CONTAINER;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use crate::{

@@ -1,8 +1,8 @@
 //! What the control plane knows of the workloads of `isthmus expose` and `forward`.
 
 use isthmus_client::admin;
-use isthmus_core::name::{HostScope, ServiceName};
 use isthmus_localmesh::plan::{Plan, control_admin_address, workload_spec::AddedWorkload};
+use isthmus_mesh::name::{HostScope, ServiceName};
 use serde_json::Value;
 
 use crate::json::{list_at, text_at};

@@ -10,12 +10,12 @@ use std::{fmt, net::SocketAddr};
 use anyhow::{Context, Result, bail};
 use isthmus_args::{ContextArgs, ControlSelector, MemberSelector, StateDirArg, WorkloadName};
 use isthmus_client::admin;
-use isthmus_core::{name::ClusterName, ports};
 use isthmus_kubernetes::Client;
 use isthmus_localmesh::{
     plan::{ClusterPlan, WorkloadPlan, control_admin_address, federation_admin_address, process::Role},
     state::StateDir,
 };
+use isthmus_mesh::{name::ClusterName, ports};
 use serde_json::Value;
 
 pub use admin_port::AdminPort;

@@ -1,7 +1,7 @@
 //! `isthmus cluster`.
 
 use clap::{Args, Subcommand, ValueEnum};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 use serde::Serialize;
 

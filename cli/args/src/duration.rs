@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::duration;
+use isthmus_mesh::duration;
 
 /// Parses a positive whole number with one of the units `s`, `m`, `h` and `d`.
 pub fn parse_simple_duration(text: &str) -> Result<Duration, String> {

@@ -1,6 +1,6 @@
 //! What each command does to a mesh. No match here has a wildcard, so a new command does not compile without an answer.
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::{
     ClusterCommand, Command, DiagnosticsCommand, FailoverCommand, FederationArgs, FederationCommand, HostCommand,

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use isthmus_core::name::ClusterName;
 use isthmus_localmesh::plan::workload_spec::{DEFAULT_NAMESPACE, PortForward, PortSpec};
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 
 use crate::completion::complete_cluster;

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use isthmus_base::membership::{ClusterNames, MAX_CLUSTERS};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 
 use super::{JoinInstallArgs, completion::complete_cluster, confirm::ConfirmArgs, duration::parse_simple_duration};

@@ -1,8 +1,8 @@
 //! `isthmus host`: this machine as a cluster.
 
 use clap::{Args, Subcommand};
-use isthmus_core::name::{ClusterName, MeshDomain};
 use isthmus_localmesh::plan::host::PublicAddress;
+use isthmus_mesh::name::{ClusterName, MeshDomain};
 use isthmus_output::OutputArgs;
 
 use crate::confirm::ConfirmArgs;

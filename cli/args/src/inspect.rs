@@ -4,7 +4,7 @@ use std::{net::IpAddr, path::PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
 use isthmus_config::analysis::Level;
-use isthmus_core::request::claims::Claims;
+use isthmus_mesh::request::claims::Claims;
 use isthmus_output::{OutputArgs, OutputFormat};
 
 use super::completion::{complete_service, complete_workload};

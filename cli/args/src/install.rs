@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use isthmus_chart::settings::Setting;
-use isthmus_core::name::{ClusterName, MeshDomain};
+use isthmus_mesh::name::{ClusterName, MeshDomain};
 use isthmus_output::OutputArgs;
 
 use super::duration::parse_simple_duration;

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use clap::{Args, Subcommand};
-use isthmus_core::name::ClusterName;
 use isthmus_localmesh::wan::{
     links::LinkSelector,
     settings::{LinkChange, UdpPolicy},
 };
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 
 use super::completion::complete_cluster;

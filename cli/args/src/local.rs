@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use isthmus_core::name::ClusterName;
 use isthmus_localmesh::state::StateDir;
+use isthmus_mesh::name::ClusterName;
 
 use super::global::GLOBAL_OPTIONS;
 

@@ -1,7 +1,7 @@
 //! `isthmus rollout`.
 
 use clap::{Args, Subcommand};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 
 use super::{

@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 
 use clap::{Args, ValueHint};
-use isthmus_core::name::ClusterName;
 use isthmus_localmesh::plan::workload_spec::{DEFAULT_NAMESPACE, PortForward, PortSpec};
+use isthmus_mesh::name::ClusterName;
 
 use crate::completion::complete_cluster;
 

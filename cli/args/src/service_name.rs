@@ -1,7 +1,7 @@
 //! The notations in which a service can be named on the command line.
 
 use anyhow::{Result, bail};
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 /// Parses `reviews.bookinfo`, `bookinfo/reviews`, or a complete host name.
 pub fn parse_service(text: &str) -> Result<ServiceName> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 
 use super::{

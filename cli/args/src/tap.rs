@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, num::NonZeroU64, time::Duration};
 
 use clap::Args;
-use isthmus_core::telemetry::tap::{Direction, Filter};
+use isthmus_mesh::telemetry::tap::{Direction, Filter};
 use isthmus_output::OutputArgs;
 
 use super::{

@@ -27,8 +27,8 @@ use isthmus_access::{
     node_agents::{Gate, gate, has_gate},
     pods::{has_ended, is_deleted, node_of},
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::Values;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

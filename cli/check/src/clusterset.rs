@@ -6,12 +6,12 @@ pub mod node_cache;
 use std::net::{IpAddr, SocketAddr};
 
 use isthmus_access::json::{full_name, list_at, text_at};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::rollout::SystemObjects;
 use isthmus_kubernetes::coredns::{
     CorednsConfig, SERVICE, ZONE,
     files::{Files, Refusal, Source},
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

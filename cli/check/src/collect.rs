@@ -18,7 +18,6 @@ use isthmus_access::{
 };
 use isthmus_args::{ControlSelector, MemberSelector};
 use isthmus_client::admin;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::{
     cluster::{KubernetesCluster, PART_OF_SELECTOR},
     istio_objects, manifests, release,
@@ -31,6 +30,7 @@ use isthmus_kubernetes::{
     },
     roots_configmap,
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::{stderr, table::unwrap_list};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};

@@ -8,12 +8,12 @@ use isthmus_access::{
     node_agents::{DAEMON_SET, has_gate, is_agent},
     pods::is_deleted,
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::inject;
 use isthmus_install::{
     release::VERSION,
     rollout::{self, SystemObjects, kind_and_name},
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::json;
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use isthmus_access::json::{list_at, text_at};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::{cloud::Cloud, rollout::kind_and_name};
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 

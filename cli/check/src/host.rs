@@ -12,7 +12,6 @@ use isthmus_access::{
     stored_workloads::{is_healthy, unknown_destinations},
 };
 use isthmus_client::admin;
-use isthmus_core::ports;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
     mesh::{control_admin_address, federation_admin_address},
@@ -20,6 +19,7 @@ use isthmus_localmesh::{
     state::StateDir,
     status::{ProcessStatus, Status},
 };
+use isthmus_mesh::ports;
 use isthmus_output::table::unwrap_list;
 use serde_json::Value;
 

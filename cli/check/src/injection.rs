@@ -7,8 +7,8 @@ use isthmus_access::{
     json::{list_at, text_at},
     pods::{has_ended, is_edge_proxy, sidecar_image},
 };
-use isthmus_core::ports;
 use isthmus_install::rollout::SystemObjects;
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::{

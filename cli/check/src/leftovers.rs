@@ -6,7 +6,7 @@ use isthmus_access::{
     json::text_at,
     pods::{is_deleted, node_of},
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use isthmus_access::{
     json::{full_name, list_at, text_at},
     pods::{has_ended, is_edge_proxy},
 };
-use isthmus_core::interception::{APPLICATION_SOURCE_V4, CALL_FROM_POD_ADDRESS};
+use isthmus_mesh::interception::{APPLICATION_SOURCE_V4, CALL_FROM_POD_ADDRESS};
 use serde_json::Value;
 
 use super::finding::Finding;

@@ -6,7 +6,7 @@ use isthmus_access::{
     ambient::generation::{PROXY_NAME_PREFIX, served_by},
     json::{list_at, text_at},
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::{
     list::join_some,
     table::{field, format_micros, format_value},

@@ -19,7 +19,7 @@ mod workload;
 use std::collections::BTreeMap;
 
 use isthmus_access::json::text_at;
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::Value;
 
 pub use self::workload::Network;

@@ -21,8 +21,8 @@ use isthmus_access::{
     node_agents::{DAEMON_SET, Gate, agents_by_node, gate, is_serving},
     pods::node_of,
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::{ambient::Profile, pod::Pod};
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

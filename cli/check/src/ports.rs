@@ -6,9 +6,9 @@ use isthmus_access::{
     json::{full_name, list_at, text_at},
     pods::{has_ended, sidecar_image},
 };
-use isthmus_core::ports;
 use isthmus_inject::names::SYSTEM_NAMESPACES;
 use isthmus_install::cluster::PART_OF_SELECTOR;
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::finding::Finding;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_access::json::{list_at, text_at};
-use isthmus_core::escape::is_special;
+use isthmus_mesh::escape::is_special;
 
 use super::{finding::Finding, mesh_status::MeshStatus};
 

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_access::json::text_at;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::rollout::kind_and_name;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::AddressArgs;
 use isthmus_client::federation;
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_mesh::statement::GatewayAddresses;
 use isthmus_output::{OutputFormat, stdout};
 use serde::Deserialize;
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 use anyhow::Result;
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{ChangeArgs, DrainArgs, FailoverCommand, ListCommand, ScenarioArgs, ServiceCommand, parse_service};
-use isthmus_core::{name::ClusterName, statement::operation::Action};
+use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 
 use crate::inspect::listing;
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{FederationCommand, MemberSelector, TokenCommand};
 use isthmus_client::{admin, federation};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::{stderr, stdout, table::field};
 use serde_json::Value;
 

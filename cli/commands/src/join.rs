@@ -7,8 +7,8 @@ use isthmus_access::target::MeshTarget;
 use isthmus_args::{JoinInstallArgs, MemberSelector};
 use isthmus_base::membership::Token;
 use isthmus_client::federation;
-use isthmus_core::name::ClusterName;
 use isthmus_install::install;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::{OutputArgs, stderr, stdout, table::field};
 use serde_json::Value;
 

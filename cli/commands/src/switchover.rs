@@ -10,7 +10,7 @@ use isthmus_access::target::{ControlPlane, MeshTarget};
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
 use isthmus_args::{ControlSelector, SwitchoverArgs, parse_service};
 use isthmus_client::admin;
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::SwitchMode,
     name::{ClusterName, ServiceName},
     single_active::Command,

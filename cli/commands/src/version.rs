@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use isthmus_access::{json::text_at, target::MeshTarget};
 use isthmus_args::{ContextArgs, ControlSelector, StateDirArg, VersionArgs};
-use isthmus_core::selector::RELEASE;
 use isthmus_kubernetes::kubectl::kubeconfig::current_context;
+use isthmus_mesh::selector::RELEASE;
 use isthmus_output::{
     stderr::{self, format_error},
     stdout,

@@ -14,7 +14,6 @@ use isthmus_access::{
     target::AdminPort,
 };
 use isthmus_client::admin;
-use isthmus_core::{model::node_pod::UNINSTALLING_LABEL, name::SYSTEM_NAMESPACE, ports};
 use isthmus_kubernetes::{
     ApiServerConfig,
     kubectl::{
@@ -22,6 +21,7 @@ use isthmus_kubernetes::{
         reference::{ObjectKind, Reference},
     },
 };
+use isthmus_mesh::{model::node_pod::UNINSTALLING_LABEL, name::SYSTEM_NAMESPACE, ports};
 use isthmus_output::{OutputArgs, OutputFormat, list::join_some};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};

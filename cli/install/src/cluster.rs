@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use isthmus_access::{json::has_condition, target::MeshTarget};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
     Client,
     kubectl::{
@@ -12,6 +11,7 @@ use isthmus_kubernetes::{
         reference::{ObjectKind, Reference},
     },
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 

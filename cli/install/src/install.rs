@@ -9,11 +9,11 @@ use isthmus_chart::{
     ValuesFile,
     settings::{Setting, merge},
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
     coredns::{self, CorednsConfig},
     kubectl::reference::{ObjectKind, Reference},
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::stdout;
 use serde_json::Value;
 

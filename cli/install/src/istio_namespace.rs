@@ -2,11 +2,11 @@
 //! shared with Istio and with users, so the mesh takes nothing over there, and never deletes them.
 
 use anyhow::{Result, bail};
-use isthmus_core::model::ingress::{GatewayNames, IngressNamespace};
 use isthmus_kubernetes::kubectl::{
     dynamic::{DynamicClient, ObjectError},
     reference::{ObjectKind, Reference},
 };
+use isthmus_mesh::model::ingress::{GatewayNames, IngressNamespace};
 use serde_json::Value;
 
 use super::{manifests::Manifest, release::FIELD_MANAGER};

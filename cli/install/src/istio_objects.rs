@@ -12,8 +12,8 @@ use isthmus_config::{
     compile::root_changes::{self, RootChange},
     resource::{parse_documents, read_documents, recover_policies},
 };
-use isthmus_core::telemetry::MeshConfig;
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
+use isthmus_mesh::telemetry::MeshConfig;
 use serde_json::Value;
 
 /// An API group, a kind, and versions of which every CRD of that kind serves at least one.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use isthmus_access::json::{list_at, number_at, text_at};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::quantity::Quantity;
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::Reference};
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use futures_util::future::join_all;
 use isthmus_access::json::{list_at, text_at};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::{
     kubectl::{
         dynamic::{DynamicClient, ObjectError},
@@ -14,6 +13,7 @@ use isthmus_kubernetes::{
     },
     webhook_ca_bundle::managers_without_control,
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::{Value, json};
 
 use super::{

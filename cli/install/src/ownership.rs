@@ -6,7 +6,7 @@
 //! For those, the API server's list of field managers shows who else defines the kind.
 
 use isthmus_access::json::{list_at, text_at};
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use crate::{manifests::CRD_KIND, release::FIELD_MANAGER};

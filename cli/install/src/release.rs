@@ -3,8 +3,8 @@
 
 use anyhow::{Context, Result, bail};
 use isthmus_chart::settings::{Setting, merge};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::kubectl::reference::Reference;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

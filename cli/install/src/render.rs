@@ -6,7 +6,7 @@ use isthmus_chart::{
     settings,
     values::{self, merge},
 };
-use isthmus_core::{name::SYSTEM_NAMESPACE, telemetry::MeshConfig};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, telemetry::MeshConfig};
 use serde_json::{Value, json};
 
 use crate::{

@@ -16,13 +16,13 @@ use std::io::IsTerminal;
 use anyhow::{Result, bail};
 use isthmus_access::{pods::is_deleted, target::MeshTarget};
 use isthmus_args::UninstallArgs;
-use isthmus_core::{
-    model::{cluster_proxy::NAME_LABEL, node_pod::UNINSTALLING_LABEL},
-    name::SYSTEM_NAMESPACE,
-};
 use isthmus_kubernetes::{
     coredns::CorednsConfig,
     kubectl::reference::{ObjectKind, Reference},
+};
+use isthmus_mesh::{
+    model::{cluster_proxy::NAME_LABEL, node_pod::UNINSTALLING_LABEL},
+    name::SYSTEM_NAMESPACE,
 };
 use isthmus_output::terminal;
 use serde_json::{Value, json};

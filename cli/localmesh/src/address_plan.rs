@@ -11,7 +11,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use isthmus_core::service_address;
+use isthmus_mesh::service_address;
 use serde::{Deserialize, Serialize};
 
 /// The third octet of the first workload, minus one.

@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::join_all;
 use http_body_util::Full;
 use isthmus_client::admin;
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     ports,
 };

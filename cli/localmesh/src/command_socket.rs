@@ -7,7 +7,7 @@ pub(crate) mod lease;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::{

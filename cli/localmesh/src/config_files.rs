@@ -8,7 +8,7 @@ pub mod prometheus;
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde::Serialize;
 
 use crate::{

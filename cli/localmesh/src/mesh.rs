@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use isthmus_client::{admin, federation};
-use isthmus_core::{name::ClusterName, ports};
+use isthmus_mesh::{name::ClusterName, ports};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep;

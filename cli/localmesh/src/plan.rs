@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::ingress::{INGRESS_ACCOUNT, own_labels},
     name::{ClusterName, Locality, MeshDomain, SYSTEM_NAMESPACE},
     ports,

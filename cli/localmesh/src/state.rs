@@ -18,7 +18,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::disk::{load_versioned, store_versioned, write_atomic};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

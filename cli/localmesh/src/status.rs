@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use serde::{Deserialize, Serialize};
 
 use crate::{plan::process::Role, wan::links::LinkRow};

@@ -17,7 +17,7 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use parking_lot::Mutex;
 use tokio::{sync::broadcast, task::JoinSet};
 

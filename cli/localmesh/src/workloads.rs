@@ -8,7 +8,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
-use isthmus_core::{name::ClusterName, ports};
+use isthmus_mesh::{name::ClusterName, ports};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

@@ -9,7 +9,6 @@ use isthmus_access::{
     target::AdminPort,
 };
 use isthmus_client::admin;
-use isthmus_core::ports;
 use isthmus_kubernetes::{
     Client,
     kubectl::{
@@ -17,6 +16,7 @@ use isthmus_kubernetes::{
         reference::{ObjectKind, Reference},
     },
 };
+use isthmus_mesh::ports;
 use isthmus_output::stdout;
 use serde_json::Value;
 use tokio::time::sleep;
@@ -106,7 +106,7 @@ impl Api for ApiServer {
     }
 
     fn report(&self, outcome: &str, text: &str) {
-        stdout::write_line(format_args!("{outcome:<11} {}", isthmus_core::escape::line(text)));
+        stdout::write_line(format_args!("{outcome:<11} {}", isthmus_mesh::escape::line(text)));
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, bail};
 use isthmus_access::json::text_at;
 use isthmus_config::resource::config_map::is_mesh_config_of_istio;
-use isthmus_core::{name::SYSTEM_NAMESPACE, selector::LabelSelector};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, selector::LabelSelector};
 use serde_json::{Map, Value};
 
 pub use self::revision::mesh_config;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, anyhow};
 use isthmus_access::injection::injection_values;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::{Values, values::Capture};
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use super::{

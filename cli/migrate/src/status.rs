@@ -10,7 +10,7 @@ use isthmus_access::{
     pods::{has_ended, is_deleted},
 };
 use isthmus_check::scope::by_namespace;
-use isthmus_core::{escape, name::SYSTEM_NAMESPACE};
+use isthmus_mesh::{escape, name::SYSTEM_NAMESPACE};
 use isthmus_output::{table, time_format::format_duration};
 use serde::Serialize;
 use serde_json::Value;

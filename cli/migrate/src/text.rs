@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_config::analysis::Level;
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 use isthmus_output::{list::join_some, table};
 use serde_json::Value;
 

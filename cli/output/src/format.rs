@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::{fmt::Display, io::Write};
 
 use isthmus_base::errors;
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 
 /// Writes a line to standard error, with its control characters escaped.
 pub fn write_line(text: impl Display) {

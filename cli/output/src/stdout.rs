@@ -8,7 +8,7 @@ use std::{
     io::{IsTerminal, Write},
 };
 
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 
 /// Writes a line to standard output.
 pub fn write_line(text: impl Display) {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use comfy_table::{ContentArrangement, Table, presets};
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 use serde_json::Value;
 
 use crate::{OutputArgs, stdout};

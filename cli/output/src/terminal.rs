@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 
 /// Returns true if somebody can see a question and answer it. A script that captures the output of a command often
 /// leaves it the terminal as input, so the input alone does not tell.

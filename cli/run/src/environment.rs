@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::ports;
 use isthmus_localmesh::plan::workload_spec::AddedWorkload;
+use isthmus_mesh::ports;
 use isthmus_runtime::dns::zone;
 
 pub(crate) type Variable = (&'static str, String);

@@ -11,12 +11,12 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_args::RunArgs;
-use isthmus_core::name::ServiceName;
 use isthmus_localmesh::{
     lease::LeaseRequest,
     plan::workload_spec::{AddedWorkload, MAX_NAME_LENGTH, WorkloadSpec},
     state::StateDir,
 };
+use isthmus_mesh::name::ServiceName;
 use isthmus_output::stderr;
 
 use crate::{

@@ -8,7 +8,7 @@ use axum::{
     response,
 };
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
-use isthmus_core::statement::single_active::Record;
+use isthmus_mesh::statement::single_active::Record;
 use tokio::sync::oneshot;
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{model::ClusterHealth, name::ClusterName};
 use isthmus_dashboard::api::LinkFinding;
+use isthmus_mesh::{model::ClusterHealth, name::ClusterName};
 use serde::Serialize;
 
 use crate::{
@@ -165,7 +165,7 @@ pub struct ServiceRow {
     /// True if its `svc.cluster.local` name fails over to other clusters too.
     pub global: bool,
     /// The clusters to which it is exported; `None`: it is not.
-    pub exported: Option<isthmus_core::statement::Consumers>,
+    pub exported: Option<isthmus_mesh::statement::Consumers>,
     /// Its ports, as `number/protocol`.
     pub ports: Vec<String>,
     /// The number of usable endpoints in the local cluster.

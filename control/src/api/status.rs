@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::statement::{Version, operation::Operation, operation_ends::Cancellation};
+use isthmus_mesh::statement::{Version, operation::Operation, operation_ends::Cancellation};
 use serde::Serialize;
 
 /// The status of the publisher, which sends this cluster's statements to the federation member (`/api/speaker`).

@@ -9,12 +9,12 @@ use isthmus_ca::{
     Ca, PluginCa, PluginCaError,
     plugin::{ENTRIES, FileContents, only_ca_entries, revocations},
 };
-use isthmus_core::name::TrustDomain;
 use isthmus_kubernetes::{
     Client,
     events::{Event, Regarding},
     shared_secret,
 };
+use isthmus_mesh::name::TrustDomain;
 use isthmus_runtime::disk;
 
 use crate::config::Config;

@@ -9,11 +9,11 @@ use axum::{
     http::request::Parts,
     routing::{delete, get, post},
 };
-use isthmus_core::name::ClusterName;
 use isthmus_dashboard::api::{
     Cancellation, OperationCancelled, OperationRequest, OperationStarted, Permission, Permissions, Session,
     TokenRevoked, Trace, TraceRequest,
 };
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::federation::RevokeTokenRequest;
 use serde::de::DeserializeOwned;
 

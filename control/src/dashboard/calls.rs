@@ -3,8 +3,8 @@
 //! ask for traces only, and only if it is an operator of this one.
 
 use axum::http::StatusCode;
-use isthmus_core::{name::ClusterName, statement::operation::validate_text};
 use isthmus_dashboard::api::TraceRequest;
+use isthmus_mesh::{name::ClusterName, statement::operation::validate_text};
 use isthmus_runtime::drain::Drain;
 use isthmus_wire::federation::{ControlCall, ControlResponse};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};

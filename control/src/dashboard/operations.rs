@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::operation::Action;
 use isthmus_dashboard::api::{OperationKind, OperationRequest};
+use isthmus_mesh::statement::operation::Action;
 
 use super::refusal::Refusal;
 use crate::api::StartRequest;

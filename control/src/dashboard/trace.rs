@@ -3,11 +3,11 @@
 mod hops;
 
 use axum::http::StatusCode;
-use isthmus_core::{
+use isthmus_dashboard::api::{Trace, TraceRequest};
+use isthmus_mesh::{
     model::{Endpoints, Resource, Service},
     name::{ClusterName, ServiceName},
 };
-use isthmus_dashboard::api::{Trace, TraceRequest};
 use isthmus_wire::feed;
 
 use super::refusal::Refusal;

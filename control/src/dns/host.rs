@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_config::compile::Resources;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Import, Resource, Service},
     name::{HostScope, ServiceName},
 };

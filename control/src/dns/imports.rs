@@ -1,7 +1,7 @@
 //! The names for pods without a sidecar. They resolve to what the ServiceImports and their EndpointSlices say.
 
 use isthmus_config::compile::{Imports, ServiceImport};
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, ServicePort},
     model::Pod,
     name::{ClusterName, HostScope, ServiceName},

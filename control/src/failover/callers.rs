@@ -1,11 +1,11 @@
-//! Divides the callers of a service into groups, whose reports are counted apart ([`isthmus_core::failover::window`]).
+//! Divides the callers of a service into groups, whose reports are counted apart ([`isthmus_mesh::failover::window`]).
 //!
 //! All proxies of one identity are in one group if other identities call the service too: a workload decides only about
 //! requests of its own, however many streams it opens. If only one identity calls, its proxies are divided.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{failover::window::GROUPS, failover_policy::MAX_WINDOW};
+use isthmus_mesh::{failover::window::GROUPS, failover_policy::MAX_WINDOW};
 
 /// A proxy that reports.
 #[derive(Clone, Copy, Debug)]

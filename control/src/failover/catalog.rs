@@ -3,11 +3,11 @@
 use std::cell::LazyCell;
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_dashboard::summary::{Catalog, Cause, Entry, Target};
+use isthmus_mesh::{
     name::ServiceName,
     objective::{Indicator, Objective},
 };
-use isthmus_dashboard::summary::{Catalog, Cause, Entry, Target};
 
 use super::{
     DecisionInputs, Failover,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::steering::{ClusterDecision, TierDecision},
     model::ConnectionRules,
     name::ServiceName,
@@ -51,7 +51,7 @@ pub(super) fn of_service(
 mod tests {
     use std::sync::Arc;
 
-    use isthmus_core::failover::tiers::TierCluster;
+    use isthmus_mesh::failover::tiers::TierCluster;
 
     use super::*;
 

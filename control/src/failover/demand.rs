@@ -15,7 +15,7 @@ use std::{
 };
 
 use isthmus_config::compile::FailoverByService;
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     statement::Heartbeat,
 };

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{duration::format_duration, name::ServiceName};
+use isthmus_mesh::{duration::format_duration, name::ServiceName};
 use isthmus_wire::feed::ServiceLoadReport;
 
 /// How long failures are shown after the last one. By default no ejection lasts longer.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         quota::{Demand, divide, quotas_with_hysteresis, with_hysteresis},
         steering::{ClusterDecision, TierDecision},

@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::operators,
     name::{ClusterName, ServiceName},
     statement::{

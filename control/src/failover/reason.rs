@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         steering::{ClusterDecision, TierDecision},
         tiers::{Tier, TierList},

@@ -7,7 +7,7 @@ use isthmus_config::{
     compile::{FailoverByService, ServiceFailover},
     resource::kubernetes::CAPACITY_ANNOTATION,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     duration,
     failover::steering::{ClusterDecision, TierDecision},
     model::Resource,

@@ -1,7 +1,7 @@
 //! Predicts where the requests of this cluster would go if clusters failed or were drained. It takes the current
 //! requests, decides again as if the scenario were real, and waits until no share changes any more; no packet is sent.
 //! What limits do to the requests of all importers together is computed by
-//! [`isthmus_core::failover::load_forecast`].
+//! [`isthmus_mesh::failover::load_forecast`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 };
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         load_forecast::ForecastTarget,
         service_forecast::reachable_targets,

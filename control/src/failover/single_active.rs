@@ -1,4 +1,4 @@
-//! The single-active services of this cluster. [`isthmus_core::single_active`] decides; this module keeps its state, and
+//! The single-active services of this cluster. [`isthmus_mesh::single_active`] decides; this module keeps its state, and
 //! puts its results into each compilation: the fences for proxies, the views for other clusters, and the tiers.
 
 mod problems;
@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
 use isthmus_config::compile::{FailoverByService, Resources, ServiceFailover};
-use isthmus_core::{
+use isthmus_dashboard::summary::ReportedProblem;
+use isthmus_mesh::{
     failover_policy::SwitchMode,
     model::{Fences, Resource},
     name::{ClusterName, ServiceName},
     statement::single_active::{Record, View},
 };
-use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_wire::feed::FenceReport;
 use serde::{Deserialize, Serialize};
 
@@ -218,7 +218,7 @@ fn only_active(failover: &ServiceFailover, active: &ClusterName) -> ServiceFailo
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::failover::tiers::{Tier, TierCluster, TierList};
+    use isthmus_mesh::failover::tiers::{Tier, TierCluster, TierList};
 
     use super::*;
 

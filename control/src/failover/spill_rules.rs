@@ -1,6 +1,6 @@
 //! Derives what proxies must know beyond the failover decision before they let a request spill to another cluster.
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         shares::{TierContribution, tier_share},
         steering::{ClusterDecision, TierDecision},
@@ -46,7 +46,7 @@ fn is_on_policy_ramp(decision: &ClusterDecision, policy: &FailoverPolicy) -> boo
 mod tests {
     use std::time::Duration;
 
-    use isthmus_core::{
+    use isthmus_mesh::{
         failover::tiers::TierCluster,
         failover_policy::{Spill, WhenFull},
     };

@@ -11,8 +11,8 @@ use std::{
 
 pub use isthmus_api::RATE_WINDOW;
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
-pub use isthmus_core::failover::steering::traffic_split;
-use isthmus_core::{
+pub use isthmus_mesh::failover::steering::traffic_split;
+use isthmus_mesh::{
     failover::{
         STABLE_TIME,
         drill::RequestCounts,

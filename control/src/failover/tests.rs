@@ -1,7 +1,7 @@
 //! One service with clients in the cluster east, through errors, changes of its policy, and restarts of control.
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::tiers::{Tier, TierCluster, TierList},
     failover_policy::FailoverPolicy,
     name::ServiceName,
@@ -58,7 +58,7 @@ impl VirtualControl {
 
     /// Runs one tick without requests.
     fn run_without_requests(&mut self, service_failover: &ServiceFailover) {
-        self.now += isthmus_core::failover::TICK;
+        self.now += isthmus_mesh::failover::TICK;
         self.failover.decide(&DecisionInputs {
             at: Timestamps { now: self.now, unix_ms: 1 },
             failover_by_service: &[(service(), service_failover.clone())].into(),
@@ -71,7 +71,7 @@ impl VirtualControl {
     fn run_with_health(&mut self, health: &HealthTracker, ticks: u32, service_failover: &ServiceFailover, errors: u64) {
         let failover_by_service = [(service(), service_failover.clone())].into();
         for _ in 0..ticks {
-            self.now += isthmus_core::failover::TICK;
+            self.now += isthmus_mesh::failover::TICK;
             let report = ServiceLoadReport {
                 service: service().to_string(),
                 cluster: "west".into(),
@@ -260,7 +260,7 @@ fn report_about(cluster: &str) -> ServiceLoadReport {
 fn one_workload_cannot_move_the_traffic_of_others() {
     let failures =
         ServiceLoadReport { requests: 100_000, errors: 100_000, latency: vec![100_000], ..report_about("west") };
-    let mut latency = vec![0; isthmus_core::failover::window::LATENCY_BUCKETS];
+    let mut latency = vec![0; isthmus_mesh::failover::window::LATENCY_BUCKETS];
     latency[20] = 100_000;
     let slowness = ServiceLoadReport { requests: 100_000, latency, ..report_about("west") };
     for lie in [&failures, &slowness] {

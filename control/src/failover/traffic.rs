@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_config::compile::FailoverByService;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         drill::{BASELINE, RequestCounts, WINDOWS},
         steering::TierDecision,
@@ -111,7 +111,7 @@ pub(super) mod tests {
     use std::{collections::BTreeMap, sync::Arc};
 
     use isthmus_config::compile::ServiceFailover;
-    use isthmus_core::{
+    use isthmus_mesh::{
         failover::tiers::{Tier, TierCluster, TierList},
         failover_policy::{FailoverPolicy, WhenNothingHealthy},
     };

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
-use isthmus_core::{name::ServiceName, statement::operation::Action};
+use isthmus_mesh::{name::ServiceName, statement::operation::Action};
 
 use super::{
     steering::TrafficSteering,
@@ -132,7 +132,7 @@ fn join_names(services: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::failover_policy::WhenNothingHealthy;
+    use isthmus_mesh::failover_policy::WhenNothingHealthy;
 
     use super::*;
     use crate::failover::traffic::tests::{cart, decided_steering, failover_by_service, health, name};

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
     federation::{ControlCall, MemberDetails, exchange_client::ExchangeClient},

@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::{ClusterName, MeshDomain};
 use isthmus_dashboard::clip;
+use isthmus_mesh::name::{ClusterName, MeshDomain};
 use isthmus_runtime::{backoff::Backoff, drain::Drain, wall_clock::unix_ms};
 use isthmus_wire::{
     federation::{SignedSummary, SubscribeRequest, exchange_event::Event},

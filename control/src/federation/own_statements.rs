@@ -1,7 +1,7 @@
 //! Reads back what the federation holds under this cluster's name. Operations and the history of rollouts cannot be
 //! compiled from objects, so a control that lacks them would delete them with its next epoch.
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, MeshDomain},
     statement::Content,
 };

@@ -8,8 +8,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use isthmus_core::statement::{Heartbeat, Version};
 use isthmus_kubernetes::leader::LeaderStatus;
+use isthmus_mesh::statement::{Heartbeat, Version};
 use isthmus_runtime::{
     backoff::Backoff,
     disk::{self, StateFile},

@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::is_same,
     name::{ClusterName, MeshDomain, ServiceName},
     statement::{

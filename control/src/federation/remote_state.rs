@@ -12,7 +12,7 @@ mod verified;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, MeshDomain},
     statement::{Content, content_index::service_of_key, extension::MAX_EXTENSION_SIZE},
 };

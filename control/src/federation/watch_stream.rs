@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
-use isthmus_core::statement::content_index::service_of_key;
+use isthmus_mesh::statement::content_index::service_of_key;
 use isthmus_runtime::{backoff::Backoff, drain::Drain};
 use isthmus_wire::{
     federation::{WatchEvent, WatchRequest, member_client::MemberClient, watch_event::Event},

@@ -1,7 +1,7 @@
 //! Turns what node agents report into Events on their pods, where `kubectl describe pod` shows them.
 
-use isthmus_core::model::{NodePod, Resource};
 use isthmus_kubernetes::events::{Event, Regarding};
+use isthmus_mesh::model::{NodePod, Resource};
 use isthmus_wire::feed::{CaptureEvent, capture_event::Kind};
 
 use crate::reconciler::snapshot_cache::Snapshot;

@@ -12,7 +12,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, ingress::IngressRoutes, is_default, legacy::SplitFilters, security::Security},
     telemetry::{MeshConfig, spec::TelemetrySpec},
 };

@@ -1,6 +1,6 @@
 //! Checks the first message of a stream.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::node_pod,
     name::{EndpointId, SpiffeId},
 };

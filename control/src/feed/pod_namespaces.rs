@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::model::{NodePod, Resource, Telemetry, filter::Filters, security::Security};
+use isthmus_mesh::model::{NodePod, Resource, Telemetry, filter::Filters, security::Security};
 
 use super::downgrade::Downgrade;
 use crate::reconciler::snapshot_cache::{Snapshot, VersionedResource};

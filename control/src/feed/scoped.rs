@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         NodePod, Pods,
         cluster_proxy::{self, Listeners, Replicas, ServedEndpoints},

@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
 
-use isthmus_core::name::SpiffeId;
 use isthmus_kubernetes::events::Event;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::drain::Drain;
 use isthmus_wire::{
     buckets,

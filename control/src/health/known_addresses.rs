@@ -1,7 +1,7 @@
 //! The addresses at which the other clusters know this one. They learn new ones from the federation, so a cluster that
 //! loses all of them as it moves is the only one that can tell what has happened.
 
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_mesh::statement::GatewayAddresses;
 
 /// The addresses that this cluster published when it last heard another one through the federation.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! The link to a cluster, from the reports of all local gateways. It is only for display.
 
-use isthmus_core::{failover::failure_detector::HEARTBEAT_TIMEOUT, name::ClusterName};
 use isthmus_dashboard::{api::LinkFinding, clip};
+use isthmus_mesh::{failover::failure_detector::HEARTBEAT_TIMEOUT, name::ClusterName};
 use isthmus_wire::feed::PathReport;
 
 use super::TrackedCluster;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{model::ClusterHealth, name::ClusterName};
+use isthmus_mesh::{model::ClusterHealth, name::ClusterName};
 use serde::{Deserialize, Serialize};
 
 /// How a heartbeat arrived.
@@ -33,7 +33,7 @@ pub struct HealthRecord {
     /// The health of the cluster.
     #[serde(rename = "standing")]
     pub health: ClusterHealth,
-    /// The round trip in microseconds, by [`isthmus_core::failover::rtt::RttEstimator`].
+    /// The round trip in microseconds, by [`isthmus_mesh::failover::rtt::RttEstimator`].
     pub rtt_us: u64,
     /// True if the cluster has been dead for so long that its endpoints are dropped.
     #[serde(default)]

@@ -1,6 +1,6 @@
 //! Sequences of path reports and heartbeats, and the health that follows from them.
 
-use isthmus_core::{model::RemoteCluster, statement::GatewayAddresses};
+use isthmus_mesh::{model::RemoteCluster, statement::GatewayAddresses};
 use isthmus_wire::feed::PathFinding;
 
 use super::*;

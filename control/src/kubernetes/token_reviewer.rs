@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use isthmus_ca::{AmbientPod, ServiceAccount, TokenReviewError, TokenReviewer};
-use isthmus_core::{
-    model::node_pod,
-    name::{SYSTEM_NAMESPACE, TOKEN_AUDIENCE},
-};
 use isthmus_kubernetes::{
     Client, Topology,
     token_review::{self, ReviewError, TokenIdentity},
     topology::Workloads,
+};
+use isthmus_mesh::{
+    model::node_pod,
+    name::{SYSTEM_NAMESPACE, TOKEN_AUDIENCE},
 };
 use tokio::sync::watch;
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{drain::Drain, listen};
 use tokio::task::JoinSet;
 

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::ClusterName;
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
     summary::{self, Ledger, ReportedProblem, SharedSummary, Status, Summary},
 };
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::wall_clock::unix_ms;
 use tokio::sync::watch;
 

@@ -11,13 +11,13 @@ use isthmus_config::{
     compile::finding::Kind,
     resource::{Body, Object},
 };
-use isthmus_core::changed_keys::is_same;
 use isthmus_dashboard::{
     api::{ConfigObject, ConfigState, Fault, FaultLevel},
     clip,
     summary::{Config, MAX_OBJECTS},
 };
 use isthmus_kubernetes::object::MANAGER_ANNOTATION;
+use isthmus_mesh::changed_keys::is_same;
 
 use self::document::Document;
 use crate::objects::{Diagnostic, SourceSnapshot};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use isthmus_core::duration::format_duration;
 use isthmus_dashboard::Dashboard;
+use isthmus_mesh::duration::format_duration;
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 
 use super::Observer;

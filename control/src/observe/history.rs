@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{
     disk,
     grpc::{self, PeerIdentity},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::{ClusterHealth, Endpoint, Endpoints, Group, RemoteCluster, Resource, Service},
     name::ClusterName,

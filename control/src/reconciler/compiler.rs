@@ -9,7 +9,7 @@ use isthmus_config::compile::{
     AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
     ingress::gateway_api::status::SharedStatuses,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Service},
     name::{ClusterName, ServiceName},
 };

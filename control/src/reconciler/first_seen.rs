@@ -7,7 +7,7 @@ use isthmus_config::{
     compile::Files,
     resource::{Body, Object},
 };
-use isthmus_core::{changed_keys::changed_positions, name::ServiceName};
+use isthmus_mesh::{changed_keys::changed_positions, name::ServiceName};
 
 /// The ServiceExports and FailoverPolicies among the objects.
 #[derive(Debug, Default)]

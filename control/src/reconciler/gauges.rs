@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use isthmus_core::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName, statement::Content};
+use isthmus_mesh::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName, statement::Content};
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 use tokio::sync::{Mutex, oneshot};
 

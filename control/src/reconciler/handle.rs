@@ -9,7 +9,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::{model::Resource, name::ClusterName, rollout::ServiceReport, statement::Content};
+use isthmus_mesh::{model::Resource, name::ClusterName, rollout::ServiceReport, statement::Content};
 use isthmus_wire::{buckets, federation::SignedStatement, feed::Resource as WireResource};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
-use isthmus_core::{
+use isthmus_mesh::{
     model::istio,
     name::{ClusterName, SpiffeId},
     rollout::ServiceReport,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use isthmus_config::compile::Resources;
-use isthmus_core::model::Resource;
 use isthmus_kubernetes::topology::Workloads;
+use isthmus_mesh::model::Resource;
 
 /// The resources, and the pods that they were made from.
 #[derive(Debug, Default)]

@@ -9,16 +9,16 @@ mod processes;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::{
-    failover::failure_detector::HEARTBEAT_TIMEOUT,
-    model::{ClusterHealth, Resource},
-    name::ClusterName,
-    statement::Content,
-};
 use isthmus_dashboard::{
     Member, Membership, RunningOperation,
     api::{Health, Link, LinkState, ProxyCount, RefusedConnection},
     summary::{Catalog, OpenConnections, Peer, Status, Traffic},
+};
+use isthmus_mesh::{
+    failover::failure_detector::HEARTBEAT_TIMEOUT,
+    model::{ClusterHealth, Resource},
+    name::ClusterName,
+    statement::Content,
 };
 use isthmus_wire::feed::TransferReport;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::{name::ClusterName, statement::Content};
+use isthmus_mesh::{name::ClusterName, statement::Content};
 use isthmus_wire::{federation::SignedStatement, feed::Report};
 use prost::Message as _;
 

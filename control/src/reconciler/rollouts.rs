@@ -1,6 +1,6 @@
 //! Gives [`crate::rollouts`] its inputs, and publishes its answers.
 
-use isthmus_core::{model::ClusterHealth, name::ClusterName, statement::operation::validate_text};
+use isthmus_mesh::{model::ClusterHealth, name::ClusterName, statement::operation::validate_text};
 
 use super::{Reconciler, unix_ms};
 use crate::{

@@ -6,8 +6,8 @@ use std::{
 };
 
 use isthmus_config::compile::{self, LocalCluster};
-use isthmus_core::{model::Service, service_address};
 use isthmus_kubernetes::Topology;
+use isthmus_mesh::{model::Service, service_address};
 
 /// The settings of the local cluster.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ pub fn effective_settings(
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::GatewayAddresses;
+    use isthmus_mesh::statement::GatewayAddresses;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use isthmus_api::SwitchoverRequest;
-use isthmus_core::{
+use isthmus_mesh::{
     model::Resource,
     name::ServiceName,
     single_active::Command,

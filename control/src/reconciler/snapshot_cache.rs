@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use isthmus_config::compile::Resources;
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::is_same,
     model::{Endpoints, Resource},
 };
@@ -122,7 +122,7 @@ fn encode_for_gateways(resource: &Resource) -> Result<Option<Bytes>, serde_json:
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use isthmus_core::{
+    use isthmus_mesh::{
         model::{
             ClusterHealth, NodePod, RemoteCluster,
             node_pod::{Gate, Mode},
@@ -159,7 +159,7 @@ pub(crate) mod tests {
             name,
             region: "r".into(),
             trust_domain,
-            gateways: isthmus_core::statement::GatewayAddresses::default(),
+            gateways: isthmus_mesh::statement::GatewayAddresses::default(),
             share: 1.0,
             health: ClusterHealth::Healthy,
             rtt_us,

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::operators,
     model::ClusterHealth,
     name::{ClusterName, EndpointId},

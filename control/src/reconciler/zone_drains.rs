@@ -1,6 +1,6 @@
 //! Checks the request to drain a zone. Such a drain has an effect only if the cluster that has the zone follows it.
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::operators,
     name::ClusterName,
     statement::{ClusterInfo, operation::Action},

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use isthmus_core::{model::EndpointState, name::EndpointId};
+use isthmus_mesh::{model::EndpointState, name::EndpointId};
 
 use super::{RegisteredWorkload, Registry};
 

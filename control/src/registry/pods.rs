@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use isthmus_config::compile::PodDetails;
-use isthmus_core::{
+use isthmus_inject::names::INJECTED_LABEL;
+use isthmus_kubernetes::topology::{Workload, Workloads};
+use isthmus_mesh::{
     model::{EndpointState, cluster_proxy},
     name::SYSTEM_NAMESPACE,
 };
-use isthmus_inject::names::INJECTED_LABEL;
-use isthmus_kubernetes::topology::{Workload, Workloads};
 
 use super::{Endpoints, RegisteredWorkload};
 
@@ -84,9 +84,9 @@ pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use isthmus_config::compile::{self, SidecarState};
-    use isthmus_core::name::Locality;
     use isthmus_inject::{Values, values::Ambient};
     use isthmus_kubernetes::{Cache, Kind, Topology, cache::ObjectEvent, object::WatchedObject};
+    use isthmus_mesh::name::Locality;
     use serde_json::{Value, json};
 
     use super::*;

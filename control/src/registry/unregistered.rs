@@ -8,8 +8,8 @@ use std::{
 };
 
 use isthmus_config::compile::{PodDetails, SidecarState, Workload, WorkloadKey, WorkloadSet};
-use isthmus_core::name::{EndpointId, SpiffeId, TrustDomain, qualify_pod, unqualify_pod};
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
+use isthmus_mesh::name::{EndpointId, SpiffeId, TrustDomain, qualify_pod, unqualify_pod};
 
 use super::pods;
 

@@ -7,8 +7,8 @@ use std::{
 };
 
 use isthmus_config::compile::{SidecarState, Workload, WorkloadSet};
-use isthmus_core::name::{EndpointId, qualify_pod};
 use isthmus_kubernetes::topology::{Workload as Pod, Workloads as Pods};
+use isthmus_mesh::name::{EndpointId, qualify_pod};
 
 use super::{Endpoints, RegisteredWorkload, pods};
 

@@ -1,6 +1,6 @@
-//! Verifies the extension of a statement (`isthmus_core::statement::extension`), and adds it to the content.
+//! Verifies the extension of a statement (`isthmus_mesh::statement::extension`), and adds it to the content.
 
-use isthmus_core::statement::{Content, extension::MAX_EXTENSION_SIZE};
+use isthmus_mesh::statement::{Content, extension::MAX_EXTENSION_SIZE};
 use isthmus_wire::{
     federation::SignedStatement,
     signing::{InvalidSignature, verify_extension},

@@ -1,6 +1,6 @@
 //! Verifies the signature of a statement and parses its content.
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, MeshDomain},
     statement::{Content, Version},
 };
@@ -11,7 +11,7 @@ use isthmus_wire::{federation::SignedStatement, signing::verify_statement};
 pub enum Rejected {
     /// The cluster's name is invalid.
     #[error(transparent)]
-    Name(#[from] isthmus_core::name::InvalidName),
+    Name(#[from] isthmus_mesh::name::InvalidName),
     /// It belongs to another mesh.
     #[error("statement {key:?} of cluster {cluster:?} belongs to mesh {mesh:?}, not to this one")]
     OtherMesh {

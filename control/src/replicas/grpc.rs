@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_ca::Ca;
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{drain::Drain, grpc::PeerIdentity};
 use isthmus_wire::replicas::{FollowRequest, ReplicaEvent, replica_event::Event, replicas_server};
 use tokio::sync::{broadcast::error::RecvError, mpsc, watch};

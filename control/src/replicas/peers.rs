@@ -6,7 +6,7 @@ use std::{
 };
 
 use isthmus_ca::Ca;
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{
     drain::{Drain, DrainTrigger},
     grpc,

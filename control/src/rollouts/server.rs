@@ -11,7 +11,7 @@ use axum::{
     http::StatusCode,
     routing::{MethodFilter, on},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     name::ServiceName,
     rollout::{Revision, State as RevisionState, Verdict},
 };

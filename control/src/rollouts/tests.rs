@@ -1,7 +1,7 @@
 //! The answers of the replicas of one cluster, over HTTP, while a cluster of an earlier wave takes a release.
 
 use axum::body::{Body, to_bytes};
-use isthmus_core::rollout::{Observation, Phase, Plan, Revision, State, Tool};
+use isthmus_mesh::rollout::{Observation, Phase, Plan, Revision, State, Tool};
 use tokio::sync::watch;
 use tower::ServiceExt;
 
@@ -115,7 +115,7 @@ async fn what_control_does_not_know_neither_starts_nor_aborts() {
 #[tokio::test]
 async fn a_replica_without_files_restores_a_published_skip_unless_it_was_taken_back() {
     let mut export = Content::decode(br#"{"kind":"export","service":"shop/cart","ports":[]}"#).unwrap();
-    let skips = [isthmus_core::rollout::Skip { cluster: "west".parse().unwrap(), revision: "2".into() }];
+    let skips = [isthmus_mesh::rollout::Skip { cluster: "west".parse().unwrap(), revision: "2".into() }];
     let details =
         serde_json::json!({ "createdMs": 7, "properties": {}, "rollout": { "tool": Tool::Flagger, "skips": skips } });
     export.extend(serde_json::json!({ "version": 1, "export": details }).to_string().as_bytes()).unwrap();

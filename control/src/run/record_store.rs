@@ -99,7 +99,7 @@ impl RecordStore {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::single_active::{Record, Term};
+    use isthmus_mesh::statement::single_active::{Record, Term};
 
     use super::*;
 

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use isthmus_ca::Ca;
 use isthmus_config::compile::LocalCluster;
-use isthmus_core::{model::Resource, name::SpiffeId, ports, statement::Heartbeat};
 use isthmus_kubernetes::leader::LeaderStatus;
+use isthmus_mesh::{model::Resource, name::SpiffeId, ports, statement::Heartbeat};
 use isthmus_runtime::{
     disk::StateFile, drain::Drain, federation_key, grpc, identity::Identity, readiness::Readiness, tls::AllowedPeers,
     trust::TrustRoots,

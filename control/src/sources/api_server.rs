@@ -15,7 +15,6 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     self as kubernetes, ApiServerConfig, Cache, Client, Kind, Topology,
     cache::{ObjectEvent, SavedCache},
@@ -26,6 +25,7 @@ use isthmus_kubernetes::{
     service_imports,
     status::{self, StatusUpdates},
 };
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::{
     disk::{self, StateFile},
     drain::Drain,

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use isthmus_config::compile::finding;
-use isthmus_core::name::ClusterName;
 use isthmus_kubernetes::{
     Kind,
     status::{
         ACCEPTED, CONFLICT, DesiredCondition, ObjectStatus, PROGRAMMED, READY, RESOLVED_REFS, StatusUpdate, VALID,
     },
 };
+use isthmus_mesh::name::ClusterName;
 
 use crate::objects::Diagnostic;
 

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_config::compile::finding;
 pub use isthmus_config::search::Unreadable;
-use isthmus_core::{changed_keys::is_same, persistent_map::PersistentMap};
+use isthmus_mesh::{changed_keys::is_same, persistent_map::PersistentMap};
 
 use crate::objects::{Diagnostic, FileStatus};
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use isthmus_config::resource::{Object, duplicates::identity, istio::security};
-use isthmus_core::changed_keys::changed_positions;
+use isthmus_mesh::changed_keys::changed_positions;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{

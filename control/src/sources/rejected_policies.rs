@@ -14,7 +14,7 @@ use isthmus_config::{
     compile::Files,
     resource::{Body, Object, duplicates::identity, istio::security::SecuritySpec},
 };
-use isthmus_core::changed_keys::is_same;
+use isthmus_mesh::changed_keys::is_same;
 
 use super::last_valid::ValidatedFiles;
 use crate::objects::Objects;

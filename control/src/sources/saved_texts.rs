@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::{changed_keys, is_same},
     changed_text::common_ends,
 };

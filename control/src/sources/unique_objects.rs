@@ -10,7 +10,7 @@ use isthmus_config::{
     compile::{Files, finding::Kind},
     resource::duplicates::{Deduplicated, deduplicate, has_same_identity, identity},
 };
-use isthmus_core::changed_keys::changed_positions;
+use isthmus_mesh::changed_keys::changed_positions;
 
 use crate::objects::{Diagnostic, FileStatus, diagnostic_from_error};
 

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use crate::support::{Client, until};
 use isthmus_control::Config;
-use isthmus_core::model::{EndpointState, Resource};
 use isthmus_kubernetes::ApiServerConfig;
+use isthmus_mesh::model::{EndpointState, Resource};
 use isthmus_runtime::feed::Role;
 use setup::{
     ApiServerProxy, DEFINITIONS, NAMESPACE, ROUTE, TestNamespace, apply, endpoint, enrol_pod, kubectl,

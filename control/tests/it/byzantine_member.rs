@@ -1,7 +1,7 @@
 //! The local federation member sends forged statements. Control accepts only those that the named clusters have signed.
 
 use crate::support::{TestCluster, member::FakeMember, until};
-use isthmus_core::statement::{ClusterInfo, Content, TrustBundle};
+use isthmus_mesh::statement::{ClusterInfo, Content, TrustBundle};
 use isthmus_runtime::drain::Drain;
 use isthmus_wire::{
     federation::{MemberRecord, SignedStatement},

@@ -4,7 +4,7 @@ use crate::support;
 use std::time::Duration;
 
 use crate::support::{TestCluster, member::FakeMember, registration, until};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ClusterHealth, Resource},
     statement::{Content, Heartbeat},
 };

@@ -4,7 +4,7 @@
 use crate::support;
 use crate::support::{Client, TestCluster, registration, until};
 use hickory_proto::{op::ResponseCode, rr::RecordType};
-use isthmus_core::model::{EndpointState, Resource};
+use isthmus_mesh::model::{EndpointState, Resource};
 use isthmus_runtime::feed::Role;
 
 const SERVICE: &str = "

@@ -17,7 +17,7 @@ use isthmus_ca::{
     plugin::{CERTIFICATE, CHAIN, KEY, ROOT},
 };
 use isthmus_control::Config;
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 use isthmus_runtime::{drain::Drain, enrolment, feed::Role, identity::Identity};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::Value;

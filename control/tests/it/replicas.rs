@@ -18,12 +18,12 @@ use isthmus_control::{
     remote_clusters::{Membership, RemoteClusters},
     replicas::peers::ReplicaAddresses,
 };
-use isthmus_core::{
+use isthmus_inject::names::INJECTED_LABEL;
+use isthmus_kubernetes::{Cache, Kind, Topology, cache::ObjectEvent, object::WatchedObject};
+use isthmus_mesh::{
     name::SpiffeId,
     statement::{ClusterInfo, Content, operation::Action},
 };
-use isthmus_inject::names::INJECTED_LABEL;
-use isthmus_kubernetes::{Cache, Kind, Topology, cache::ObjectEvent, object::WatchedObject};
 use isthmus_runtime::{
     drain::Drain,
     feed::{self, Role},

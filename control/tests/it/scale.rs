@@ -20,9 +20,9 @@ use isthmus_control::{
     registry::{RegisteredWorkload, Registry},
     remote_clusters::{Membership, RemoteClusters},
 };
-use isthmus_core::{model::EndpointState, name::SYSTEM_NAMESPACE};
 use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_kubernetes::{Cache, Kind, Topology, cache::ObjectEvent, object::WatchedObject};
+use isthmus_mesh::{model::EndpointState, name::SYSTEM_NAMESPACE};
 use serde_json::json;
 
 /// How often the benchmark makes each change.

@@ -11,7 +11,7 @@ use std::{
 };
 
 use isthmus_control::config::{Ca, Config};
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, Locality, MeshDomain},
     statement::GatewayAddresses,
 };
@@ -188,7 +188,7 @@ pub struct Client {
     pub updates: Updates,
     pub reporter: Reporter,
     trigger: DrainTrigger,
-    pub resources: std::collections::BTreeMap<String, isthmus_core::model::Resource>,
+    pub resources: std::collections::BTreeMap<String, isthmus_mesh::model::Resource>,
 }
 
 impl Client {

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use bytes::BytesMut;
-use isthmus_core::name::{ServiceName, SpiffeId};
+use isthmus_mesh::name::{ServiceName, SpiffeId};
 use isthmus_runtime::{
     slots::Slot,
     tls::{self, ClientAuth, VerifiedPeer},

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, io, net::SocketAddr, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::rendezvous,
     model::{Endpoint, Service},
     name::{EndpointId, ServiceName},

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::{
+use isthmus_mesh::{
     model::Endpoint,
     name::{EndpointId, ServiceName},
 };

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::slots::Slot;
 use isthmus_wire::{
     datagram,

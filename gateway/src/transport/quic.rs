@@ -8,7 +8,7 @@ use std::{
 };
 
 use aws_lc_rs::{hkdf, hmac};
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{disk, identity::Identity, listen, tls::ClientAuth};
 use isthmus_wire::MEMBER_ALPN;
 use quinn::{

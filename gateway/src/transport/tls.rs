@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{
     identity::Identity,
     tls::{self, AllowedPeers, ClientAuth, KeyExchange},

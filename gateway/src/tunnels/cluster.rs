@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::statement::GatewayAddresses;
+use isthmus_mesh::statement::GatewayAddresses;
 
 use super::monitor::Monitor;
 use crate::{

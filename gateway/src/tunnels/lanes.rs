@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use isthmus_core::name::{ClusterName, TrustDomain};
+use isthmus_mesh::name::{ClusterName, TrustDomain};
 use isthmus_wire::{MAX_SEGMENT_SIZE, tunnel::Lanes};
 
 use super::{Tunnels, cluster::ClusterTunnels, monitor::loss_ppm};

@@ -1,6 +1,6 @@
 //! Which direct tunnels a cluster should have now.
 
-use isthmus_core::{name::ClusterName, statement::GatewayAddresses};
+use isthmus_mesh::{name::ClusterName, statement::GatewayAddresses};
 
 use super::Tunnels;
 use crate::{demand, transport::Transport};

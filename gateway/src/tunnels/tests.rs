@@ -1,6 +1,6 @@
 //! The paths of clusters that have no tunnel.
 
-use isthmus_core::{model::ClusterHealth, statement::GatewayAddresses};
+use isthmus_mesh::{model::ClusterHealth, statement::GatewayAddresses};
 
 use super::*;
 use crate::path::State;

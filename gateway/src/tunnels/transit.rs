@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::tunnel::TransitOffer;
 
 use super::cluster::ClusterTunnels;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use super::{Connectivity, Tunnels, cluster::ClusterTunnels, transit};
 use crate::probes::Pace;

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::feed::PathFinding;
 use isthmus_wire::tunnel::Lanes;
 

@@ -3,8 +3,8 @@
 
 use crate::support::{Cluster, LIMIT, NO_MEMBER, Running, call, echo, header, reviews};
 use bytes::BytesMut;
-use isthmus_core::statement::Consumers;
 use isthmus_gateway::{frame_reader, refusal::reason_name, transport::quic::Quic};
+use isthmus_mesh::statement::Consumers;
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Header, OpenResponse, Probe, TunnelHello, TunnelMessage, open_response, tunnel_message::Message},

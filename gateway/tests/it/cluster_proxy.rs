@@ -3,14 +3,14 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use bytes::BytesMut;
-use isthmus_core::{
+use isthmus_gateway::{frame_reader, transport::Transport};
+use isthmus_mesh::{
     model::{
         Reach, Resource,
         cluster_proxy::{Replicas, ServedEndpoints},
     },
     statement::Consumers,
 };
-use isthmus_gateway::{frame_reader, transport::Transport};
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Header, open_response::Outcome},

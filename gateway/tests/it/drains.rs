@@ -11,8 +11,8 @@ use crate::support::{
     Call, Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call, call_once, call_until, echo, header, reviews,
     route_of, subscribe, wait_for_update,
 };
-use isthmus_core::statement::Consumers;
 use isthmus_gateway::drain_gate::QUIET_PERIOD;
+use isthmus_mesh::statement::Consumers;
 use isthmus_wire::tunnel::{PathUpdate, path_update::State};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -1,17 +1,17 @@
 //! Lanes between two gateways: what they carry, what may enter them, and what ends them. The tests play both proxies.
 
 use bytes::BytesMut;
-use isthmus_core::{
-    model::{Resource, TransitExclusion},
-    name::SpiffeId,
-    statement::Consumers,
-};
 use isthmus_gateway::{
     Config, frame_reader,
     transport::{
         connection::CloseCode,
         tls::{LANE_ALPN, SERVER_NAME, client_config},
     },
+};
+use isthmus_mesh::{
+    model::{Resource, TransitExclusion},
+    name::SpiffeId,
+    statement::Consumers,
 };
 use isthmus_wire::{
     frame::{self, Kind},

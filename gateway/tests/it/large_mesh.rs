@@ -1,7 +1,7 @@
 //! In a large mesh, the tunnels to a cluster follow its streams.
 
-use isthmus_core::{model::Resource, statement::Consumers};
 use isthmus_gateway::transport::Transport;
+use isthmus_mesh::{model::Resource, statement::Consumers};
 
 use crate::support::{Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call_until, echo, header, reviews};
 

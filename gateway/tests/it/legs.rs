@@ -2,11 +2,11 @@
 
 use std::io::ErrorKind;
 
-use isthmus_core::{
+use isthmus_gateway::transport::Transport;
+use isthmus_mesh::{
     model::{EndpointState, Resource, TransitExclusion},
     statement::Consumers,
 };
-use isthmus_gateway::transport::Transport;
 use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Header, Resume},

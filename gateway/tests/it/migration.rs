@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::support::{Call, Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call_until, header, reviews, route_of};
-use isthmus_core::statement::Consumers;
+use isthmus_mesh::statement::Consumers;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpListener,

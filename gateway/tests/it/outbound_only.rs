@@ -5,7 +5,7 @@ use crate::support::{
     Cluster, LIMIT, NO_MEMBER, Running, cable::Cable, call, call_until, echo, header, reviews, route_of, subscribe,
     wait_for_update, wait_until_complete,
 };
-use isthmus_core::statement::Consumers;
+use isthmus_mesh::statement::Consumers;
 use isthmus_wire::tunnel::{PathUpdate, path_update::State};
 use tokio::{io::AsyncWriteExt, sync::mpsc};
 

@@ -7,7 +7,7 @@ use crate::support::{
     Cluster, KillableGateway, LIMIT, NO_MEMBER, cable::Cable, call, call_once, call_until, echo, header, reviews,
     subscribe,
 };
-use isthmus_core::{model::Resource, statement::Consumers};
+use isthmus_mesh::{model::Resource, statement::Consumers};
 use isthmus_wire::tunnel::{PathUpdate, path_update::State};
 use tokio::sync::mpsc;
 

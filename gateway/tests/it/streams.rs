@@ -4,7 +4,7 @@ use crate::support;
 use std::net::SocketAddr;
 
 use crate::support::{Cluster, NO_MEMBER, Running, call, call_until, echo, header, reviews};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Splits},
     name::ServiceName,
     split::{Part, Split},

@@ -4,7 +4,7 @@ use crate::support;
 use std::{net::SocketAddr, time::Duration};
 
 use crate::support::{Cluster, LIMIT, NO_MEMBER, call, echo, header, reviews, signed};
-use isthmus_core::statement::Consumers;
+use isthmus_mesh::statement::Consumers;
 use isthmus_runtime::{
     tls::{self, AllowedPeers},
     trust::TrustRoots,

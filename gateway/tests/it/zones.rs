@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Node, Resource},
     name::Locality,
     statement::Consumers,

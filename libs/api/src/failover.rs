@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::connections::OpenCount,
     failover_policy::{Spill, WhenFull},
     name::ClusterName,

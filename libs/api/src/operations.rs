@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{duration, name::ClusterName, statement::operation::Action};
+use isthmus_mesh::{duration, name::ClusterName, statement::operation::Action};
 use serde::{Deserialize, Serialize};
 
 /// The start of the refusal of a request whose user must be proven, and is not.
@@ -15,7 +15,7 @@ pub struct StartRequest {
     /// What the operation does.
     #[serde(rename = "deed")]
     pub action: Action,
-    /// The time after which it expires; `None`: [`isthmus_core::statement::operation::DEFAULT_DURATION`].
+    /// The time after which it expires; `None`: [`isthmus_mesh::statement::operation::DEFAULT_DURATION`].
     #[serde(default, rename = "for", with = "duration::optional_text", skip_serializing_if = "Option::is_none")]
     pub duration: Option<Duration>,
     /// The person or program that starts it. The admin port puts the proven user before it.

@@ -1,6 +1,6 @@
 //! The request of `isthmus rollout skip` to `/api/rollouts/skips`, and its response.
 
-use isthmus_core::name::{ClusterName, ServiceName};
+use isthmus_mesh::name::{ClusterName, ServiceName};
 use serde::{Deserialize, Serialize};
 
 /// A request not to wait for a cluster.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-pub use isthmus_core::failover::service_forecast::{RampingShare, ServiceForecast};
-use isthmus_core::name::ClusterName;
+pub use isthmus_mesh::failover::service_forecast::{RampingShare, ServiceForecast};
+use isthmus_mesh::name::ClusterName;
 
 /// The assumed state of clusters.
 #[derive(Clone, Debug, Default)]

@@ -1,6 +1,6 @@
 //! The requests and responses of `/api/switchovers`.
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::SwitchMode,
     name::{ClusterName, ServiceName},
     single_active::Command,

@@ -16,7 +16,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use isthmus_core::{interception::SIDECAR_ID, ports};
+use isthmus_mesh::{interception::SIDECAR_ID, ports};
 
 pub use crate::rules::ListenerPorts;
 use crate::{

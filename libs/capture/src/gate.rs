@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::ports::{GATE, GATE_LISTENER};
+use isthmus_mesh::ports::{GATE, GATE_LISTENER};
 
 /// On loopback a connection is accepted or refused at once, unless a firewall drops it.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);

@@ -151,7 +151,7 @@ fn render_match(condition: &Match, hook: Hook) -> String {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::interception::InterceptionMode;
+    use isthmus_mesh::interception::InterceptionMode;
 
     use super::*;
     use crate::settings::DnsCapture;

@@ -6,7 +6,7 @@
 
 use std::net::Ipv6Addr;
 
-use isthmus_core::interception::{APPLICATION_SOURCE_V6, InterceptionMode, SIDECAR_ID};
+use isthmus_mesh::interception::{APPLICATION_SOURCE_V6, InterceptionMode, SIDECAR_ID};
 use rustix::{
     io::Errno,
     net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, sendto, socket_with},

@@ -93,7 +93,7 @@ pub(crate) fn render_match(condition: &Match, hook: Hook) -> String {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::interception::{InterceptionMode, Selection};
+    use isthmus_mesh::interception::{InterceptionMode, Selection};
 
     use super::*;
     use crate::settings::DnsCapture;

@@ -1,7 +1,7 @@
 //! The options that say what is captured, named after Istio's annotations.
 
 use clap::{Args, Command, FromArgMatches};
-use isthmus_core::interception::{
+use isthmus_mesh::interception::{
     Cidr, InterceptionMode, InterfaceName, InvalidList, Item, List, Port, Selection, UnixId,
 };
 

@@ -4,7 +4,7 @@
 //! The proxy fills a set of addresses by [`Signal`]s. The rules protect nothing, and so are in a table of their own: a kernel
 //! that lacks their modules still captures.
 
-use isthmus_core::interception::{REFUSAL_LIFETIME, Signal};
+use isthmus_mesh::interception::{REFUSAL_LIFETIME, Signal};
 
 use crate::{nft, program, settings::Settings};
 

@@ -6,7 +6,7 @@
 
 use std::net::Ipv4Addr;
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip::{CIDR, IPV6_CIDR, POD_CIDR},
     interception::{Cidr, InterceptionMode, InterfaceName, SIDECAR_ID, Selection},
     ports,

@@ -2,7 +2,7 @@
 
 use std::{fmt, net::IpAddr};
 
-use isthmus_core::interception::{
+use isthmus_mesh::interception::{
     Cidr, InterceptionMode, InterfaceName, Item, List, Port, SIDECAR_ID, Selection, UnixId,
 };
 

@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, hint::black_box, time::Instant};
 
 use isthmus_config::{compile::security::authorization::policy, resource::Metadata};
-use isthmus_core::{
+use isthmus_mesh::{
     model::security::{Applied, Security, Target, Targeted},
     name::SpiffeId,
     request::{

@@ -14,7 +14,7 @@ use isthmus_config::{
     compile::{Compilation, Files, Inputs, LocalCluster, RemoteInput, Workload, WorkloadSet},
     resource::parse_documents,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ClusterHealth, EndpointState},
     name::{ClusterName, Locality},
     statement::{Content, GatewayAddresses, content_index::ContentIndex},

@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeMap, hint::black_box, time::Instant};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpMatch, HttpRoute, Pattern, StringMatch},
     request::route::{HostTable, RequestHead, RouteTable, Source},
 };

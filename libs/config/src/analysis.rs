@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::model::ingress::OwnGateways;
+use isthmus_mesh::model::ingress::OwnGateways;
 
 pub use self::message::{Code, Level, Message};
 use crate::{
@@ -64,8 +64,8 @@ pub struct Analysis {
 ///
 /// # Errors
 /// Fails if `namespace` is not a valid name.
-pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, isthmus_core::name::InvalidName> {
-    isthmus_core::name::ServiceName::new(namespace, "any")?;
+pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, isthmus_mesh::name::InvalidName> {
+    isthmus_mesh::name::ServiceName::new(namespace, "any")?;
     let mut contents = Contents::default();
     files.iter().for_each(|file| contents.add_file(file, namespace));
     let unique = deduplicate(&contents.files, |_, _| false);

@@ -1,6 +1,6 @@
 //! Says what a proxy would do with a request, and what it holds, from the resources that it has or would get.
 //!
-//! Routes are chosen by the functions of [`isthmus_core::request`] that the proxy itself calls.
+//! Routes are chosen by the functions of [`isthmus_mesh::request`] that the proxy itself calls.
 //!
 //! | module | content |
 //! | --- | --- |

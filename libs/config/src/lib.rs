@@ -1,7 +1,7 @@
 //! From the objects that users write to the model that proxies and gateways run on.
 //!
 //! Only control, the Kubernetes adapter and the command line use this crate. Proxies, gateways and the federation know the
-//! compiled model alone, so they neither contain this code nor are rebuilt when it changes. Like `isthmus-core`, it has no
+//! compiled model alone, so they neither contain this code nor are rebuilt when it changes. Like `isthmus-mesh`, it has no
 //! clock and no async code, and only [`search`] does I/O.
 //!
 //! | module | content |

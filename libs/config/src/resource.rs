@@ -22,7 +22,7 @@ pub mod slice;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::FailoverPolicy,
     telemetry::{MeshConfig, spec::TelemetrySpec},
 };

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use self::baseline::Baseline;
 use crate::{

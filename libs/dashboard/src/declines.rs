@@ -8,7 +8,7 @@ mod episode;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use self::episode::{Episode, Flow};
 use crate::{decline_finding::Finding, state::State, summary::OTHER};

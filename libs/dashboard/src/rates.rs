@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::failover::window::{LATENCY_BOUNDS_MS, LATENCY_BUCKETS};
+use isthmus_mesh::failover::window::{LATENCY_BOUNDS_MS, LATENCY_BUCKETS};
 
 use crate::{
     api::Signals,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::PublishedPolicy, name::ClusterName, rollout::ServiceReport, statement::operation::Operation,
 };
 

@@ -15,7 +15,7 @@ mod settings;
 
 use std::{collections::BTreeMap, fmt};
 
-use isthmus_core::{model::node_pod::MAX_OPTION_BYTES, ports};
+use isthmus_mesh::{model::node_pod::MAX_OPTION_BYTES, ports};
 
 pub use self::{
     gate::{add_gate, remove_gate},

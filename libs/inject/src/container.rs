@@ -2,7 +2,7 @@
 //! start: the capture container installs the rules itself, and the gate waits for the node agent. The sidecar starts
 //! before the application and stops after it.
 
-use isthmus_core::{interception::InterceptionMode, model::node_pod::GATE_COMMAND, name::ClusterDomain, ports};
+use isthmus_mesh::{interception::InterceptionMode, model::node_pod::GATE_COMMAND, name::ClusterDomain, ports};
 use serde_json::{Map, Value, json};
 
 use crate::{

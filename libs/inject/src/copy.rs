@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::node_pod::GATE_COMMAND;
+use isthmus_mesh::model::node_pod::GATE_COMMAND;
 use serde_json::{Map, Value};
 
 use crate::{

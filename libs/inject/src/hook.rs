@@ -1,6 +1,6 @@
 //! Redirects the HTTP lifecycle hooks of containers through the sidecar, for the same reason as [probes](crate::probe).
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Map, Value, json};
 
 use crate::{

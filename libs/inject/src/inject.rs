@@ -1,6 +1,6 @@
 //! Adds the sidecar to a pod, and removes it.
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Value, json};
 
 use crate::{

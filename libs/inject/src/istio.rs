@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::istio::{TLS_MODE_LABEL, TUNNEL_LABEL};
+use isthmus_mesh::model::istio::{TLS_MODE_LABEL, TUNNEL_LABEL};
 use serde_json::{Value, json};
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Names of labels, annotations, containers and ports. Users and other programs rely on them. Istio's names are used
 //! unchanged.
 
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 
 /// The prefix of all labels and annotations of Isthmus.
 pub const ISTHMUS_PREFIX: &str = "isthmus.dev/";
@@ -41,13 +41,13 @@ pub const PREFIX: &str = "isthmus-";
 /// The init container that redirects the pod's traffic.
 pub const CAPTURE_CONTAINER: &str = "isthmus-capture";
 /// The init container that takes its place if the node agent redirects the traffic: the gate.
-pub const WAIT_CONTAINER: &str = isthmus_core::model::node_pod::GATE_CONTAINER;
+pub const WAIT_CONTAINER: &str = isthmus_mesh::model::node_pod::GATE_CONTAINER;
 /// The sidecar.
 pub const PROXY_CONTAINER: &str = "isthmus-proxy";
 /// Istio's sidecar, and this mesh's with the value `istioNames`.
 pub const ISTIO_PROXY_CONTAINER: &str = "istio-proxy";
 
 /// The user and group of the sidecar. Its own connections are not captured.
-pub const PROXY_UID: i64 = isthmus_core::interception::SIDECAR_ID as i64;
+pub const PROXY_UID: i64 = isthmus_mesh::interception::SIDECAR_ID as i64;
 /// The path of the readiness endpoint of sidecars and control.
 pub const READY_PATH: &str = "/healthz/ready";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::workload_name::from_owner;
+use isthmus_mesh::workload_name::from_owner;
 use serde_json::{Map, Value};
 
 /// A pod, or the template of one.

@@ -8,7 +8,7 @@ pub(crate) mod handler;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Map, Value, json};
 
 use self::handler::ProbeTarget;

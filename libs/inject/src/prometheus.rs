@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU16};
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Map, Value};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, num::NonZeroU16, str::FromStr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     duration,
     interception::{CALL_FROM_POD_ADDRESS, InterceptionMode, OptionalMode},
     model::{CapturedPorts, ingress::Topology, node_pod},

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::hash::fnv1a;
+use isthmus_mesh::hash::fnv1a;
 use serde_json::{Map, Value};
 
 use crate::{

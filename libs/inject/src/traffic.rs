@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     interception::{Cidr, InterceptionMode, InterfaceName, List, OptionalMode, Port, SIDECAR_ID, Selection, UnixId},
     model::CapturedPorts,
     ports,

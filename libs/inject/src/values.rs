@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, str::FromStr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::is_default,
     name::{ClusterName, MeshDomain, TrustDomain},
 };

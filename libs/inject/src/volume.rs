@@ -1,6 +1,6 @@
 //! The volumes of the sidecar, and their mount paths.
 
-use isthmus_core::name::TOKEN_AUDIENCE;
+use isthmus_mesh::name::TOKEN_AUDIENCE;
 use serde_json::{Value, json};
 
 use crate::{istio, pod::name, settings::Settings};

@@ -1,6 +1,6 @@
 //! Finds the pods in other objects, such as Deployments.
 
-use isthmus_core::workload_name;
+use isthmus_mesh::workload_name;
 use serde_json::Value;
 
 /// Kinds that create pods, as group, kind and the path of the pod's template.

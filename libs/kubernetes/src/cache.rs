@@ -11,8 +11,8 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::persistent_map::PersistentMap;
 use isthmus_inject::ambient::NAMESPACE_LABELS;
+use isthmus_mesh::persistent_map::PersistentMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

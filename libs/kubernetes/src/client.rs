@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use futures_util::future::BoxFuture;
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use kube::{
     Client, Config,
     client::ClientBuilder,

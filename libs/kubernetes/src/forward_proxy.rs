@@ -15,7 +15,7 @@ use hyper_util::{
     },
     rt::TokioExecutor,
 };
-use isthmus_core::jwt::{ProxySettings, Url};
+use isthmus_mesh::jwt::{ProxySettings, Url};
 use kube::{
     Client, Config,
     client::{Body, ConfigExt},

@@ -15,7 +15,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::{model::EndpointState, statement::GatewayAddresses};
+use isthmus_mesh::{model::EndpointState, statement::GatewayAddresses};
 
 pub use self::lookup::{LookupError, lookup_tcp};
 use crate::{

@@ -13,7 +13,7 @@ mod strategic_merge;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_config::compile::ingress::gateway_api::status::{CLASS, CONTROLLER, Status};
-use isthmus_core::persistent_map::PersistentMap;
+use isthmus_mesh::persistent_map::PersistentMap;
 use isthmus_runtime::{drain::Drain, errors::root_cause};
 use k8s_openapi::jiff::Timestamp;
 use kube::{

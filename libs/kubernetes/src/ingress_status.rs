@@ -7,8 +7,8 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use isthmus_core::model::ingress::{GatewayNames, IngressNamespace};
 use isthmus_inject::values::Istio;
+use isthmus_mesh::model::ingress::{GatewayNames, IngressNamespace};
 use isthmus_runtime::drain::Drain;
 use kube::{Client, api::Patch};
 use serde_json::{Value, json};

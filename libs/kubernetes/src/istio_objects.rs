@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use isthmus_config::compile::ingress::gateway_api::status::GATEWAY_LABEL;
-use isthmus_core::{model::ingress::GatewayNames, name::SYSTEM_NAMESPACE};
 use isthmus_inject::{
     ambient::Obstacle,
     names::{DATAPLANE_MODE, INJECT, INJECTED_LABEL},
     values::Istio,
 };
+use isthmus_mesh::{model::ingress::GatewayNames, name::SYSTEM_NAMESPACE};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Follows the two ConfigMaps in which Istio publishes its root certificates and its revocation lists.
 
 use futures_util::{Stream, StreamExt, stream};
-use isthmus_core::model::istio::Roots;
+use isthmus_mesh::model::istio::Roots;
 use isthmus_runtime::errors::root_cause;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::Locality;
+use isthmus_mesh::name::Locality;
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 

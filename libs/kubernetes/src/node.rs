@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use isthmus_core::name::Locality;
+use isthmus_mesh::name::Locality;
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::locality_from_labels;

@@ -10,11 +10,11 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::{
+use isthmus_inject::pod::Pod as JsonPod;
+use isthmus_mesh::{
     model::{EndpointState, istio::Membership},
     ports,
 };
-use isthmus_inject::pod::Pod as JsonPod;
 use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::model::node_pod::SERVICE_ACCOUNT;
+use isthmus_mesh::model::node_pod::SERVICE_ACCOUNT;
 use isthmus_runtime::{drain::Drain, errors::root_cause};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use kube::{

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use isthmus_core::{model::credential::READERS_ANNOTATION, name::SYSTEM_NAMESPACE};
+use isthmus_mesh::{model::credential::READERS_ANNOTATION, name::SYSTEM_NAMESPACE};
 use k8s_openapi::api::{authentication::v1::UserInfo, authorization::v1::ResourceAttributes};
 use kube::Client;
 use serde_json::Value;

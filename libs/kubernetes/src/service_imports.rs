@@ -22,7 +22,7 @@ mod syntax;
 mod writer;
 
 use isthmus_config::compile::Imports;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::drain::Drain;
 use kube::Client;
 use tokio::sync::watch;

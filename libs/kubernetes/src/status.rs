@@ -9,7 +9,7 @@ pub mod conditions;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_core::persistent_map::PersistentMap;
+use isthmus_mesh::persistent_map::PersistentMap;
 use isthmus_runtime::{drain::Drain, errors::root_cause};
 use k8s_openapi::jiff::Timestamp;
 use kube::{

@@ -140,7 +140,7 @@ mod tests {
     use std::io;
 
     use http::{Request, Response};
-    use isthmus_core::name::TOKEN_AUDIENCE;
+    use isthmus_mesh::name::TOKEN_AUDIENCE;
     use kube::client::Body;
     use serde_json::{Value, json};
 

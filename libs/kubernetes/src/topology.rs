@@ -8,7 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_inject::Values;
+use isthmus_mesh::{
     changed_keys::is_same,
     model::{EndpointState, NodePod, istio, node_pod::AmbientPod},
     name::{self, EndpointId, Locality},
@@ -17,7 +18,6 @@ use isthmus_core::{
     request::priority::locality::NODE_LABEL,
     statement::GatewayAddresses,
 };
-use isthmus_inject::Values;
 
 use self::placement::{Placement, Rules};
 use crate::{

@@ -12,7 +12,7 @@ mod stream;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
-use isthmus_core::model;
+use isthmus_mesh::model;
 use isthmus_wire::feed as wire;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 

@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::{
+use isthmus_mesh::{
     model::istio::Roots,
     name::{SpiffeId, TrustDomain},
     statement::REVOCATION_LIST_PREFIX,

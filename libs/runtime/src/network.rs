@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::interception::SIDECAR_ID;
+use isthmus_mesh::interception::SIDECAR_ID;
 pub use isthmus_wire::node::SocketKind;
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};

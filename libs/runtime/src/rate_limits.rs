@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::{model::filter::Bucket, name::SpiffeId, request::rate_limit::Grant};
+use isthmus_mesh::{model::filter::Bucket, name::SpiffeId, request::rate_limit::Grant};
 use isthmus_wire::feed::{TokenGrant, TokenRequest, rate_limits_client::RateLimitsClient};
 use tonic::transport::Channel;
 

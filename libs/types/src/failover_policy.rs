@@ -32,7 +32,7 @@ const MAX_TIERS: usize = 16;
 const MAX_CLOSE_OVER: Duration = Duration::from_secs(24 * 3600);
 /// The time for which path and heartbeats must hold before traffic returns.
 pub const STABLE_TIME: Duration = Duration::from_secs(3);
-/// The length of the ramp along which traffic returns. `isthmus_core::failover::ramp::curve` is its shape.
+/// The length of the ramp along which traffic returns. `isthmus_mesh::failover::ramp::curve` is its shape.
 pub const RAMP: Duration = Duration::from_secs(20);
 
 /// `spec` of a FailoverPolicy. All fields are optional; [`Default`] has their defaults.

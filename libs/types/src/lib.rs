@@ -1,7 +1,7 @@
 //! The vocabulary that clusters share: names, ports, and the statements that they publish to each other.
 //!
 //! The federation and the certificate authority need these types and nothing of the model of traffic, so a change in
-//! `isthmus-core` does not rebuild them. Like `isthmus-core`, which re-exports it, this crate has no I/O and no clock.
+//! `isthmus-mesh` does not rebuild them. Like `isthmus-mesh`, which re-exports it, this crate has no I/O and no clock.
 //!
 //! | module | content |
 //! | --- | --- |

@@ -1,6 +1,6 @@
 //! The protocol between the processes of the mesh: protobuf schemas, frames on byte streams, and signatures.
 //!
-//! This crate has no I/O. Compiled resources (`isthmus-core`) and statements of clusters (`isthmus-types`) travel as
+//! This crate has no I/O. Compiled resources (`isthmus-mesh`) and statements of clusters (`isthmus-types`) travel as
 //! JSON inside a protobuf envelope with version and signature. So the signed bytes are the sent bytes, and there is no
 //! second schema that could differ.
 

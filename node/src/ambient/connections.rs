@@ -7,7 +7,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 
 /// The sockets in the network namespace of the calling thread (proc_net(5)).
 const TABLES: [&str; 2] = ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"];

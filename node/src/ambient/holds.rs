@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_runtime::logs::OnChange;
 
 use super::marker::is_uid;
@@ -91,7 +91,7 @@ fn list(directory: &Path) -> io::Result<BTreeSet<String>> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::node_pod::{AmbientPod, Gate, Mode};
+    use isthmus_mesh::model::node_pod::{AmbientPod, Gate, Mode};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::{fs::File, sync::Arc};
 
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_wire::node::{self as wire, agent_message};
 use tokio::sync::{mpsc, oneshot};
 

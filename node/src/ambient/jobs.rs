@@ -12,7 +12,7 @@ use isthmus_capture::{
     Options, Settings,
     ambient::{self, Rules},
 };
-use isthmus_core::{model::NodePod, ports};
+use isthmus_mesh::{model::NodePod, ports};
 
 use super::{
     connections::Connections,

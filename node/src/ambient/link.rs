@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::interception::SIDECAR_ID;
+use isthmus_mesh::interception::SIDECAR_ID;
 use isthmus_runtime::packet_socket::{Connection, Listener};
 use isthmus_wire::node::{self as wire, AgentMessage, ProxyMessage, agent_message, proxy_message::Message};
 use prometheus::IntCounter;

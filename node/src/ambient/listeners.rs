@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_capture::ambient::ListenerPorts;
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_wire::node::{Listener, SocketKind};
 use socket2::Socket;
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use isthmus_capture::ambient::ListenerPorts;
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use serde::{Deserialize, Serialize};
 
 use crate::namespace::CaptureError;

@@ -16,7 +16,7 @@ mod tests;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_capture::ambient::{Found, ListenerPorts};
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_wire::node::held;
 
 pub(crate) use self::orders::{Action, Context, Done, Held, Job, Location};

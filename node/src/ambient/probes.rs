@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 
 use crate::pods::CHECK_INTERVAL;
 

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_runtime::{drain::Drain, readiness::Condition};
 use parking_lot::Mutex;
 use tokio::{

@@ -1,6 +1,6 @@
 //! The life of a pod in virtual time.
 
-use isthmus_core::model::node_pod::Gate;
+use isthmus_mesh::model::node_pod::Gate;
 
 use super::*;
 use crate::procfs::tests::sandbox;

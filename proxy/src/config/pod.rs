@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt, net::IpAddr, path::PathBuf, str::FromStr, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     interception::{CALL_FROM_POD_ADDRESS, InterceptionMode},
     model::{CapturedPorts, ingress::Topology, istio},
     name::{self, Locality, TrustDomain},
@@ -173,7 +173,7 @@ fn ingress(inputs: &mut Inputs<'_>) -> Option<Ingress> {
     #[serde(rename_all = "camelCase")]
     struct ProxyConfig {
         gateway_topology: Option<Topology>,
-        #[serde(default, deserialize_with = "isthmus_core::duration::optional")]
+        #[serde(default, deserialize_with = "isthmus_mesh::duration::optional")]
         termination_drain_duration: Option<Duration>,
     }
     inputs.optional("ISTHMUS_INGRESS").filter(|is_ingress: &bool| *is_ingress)?;

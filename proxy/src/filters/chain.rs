@@ -23,7 +23,8 @@ mod steps;
 
 use std::{rc::Rc, time::Instant};
 
-use isthmus_core::{
+use isthmus_http::{Headers, Request};
+use isthmus_mesh::{
     model::filter::{Action, Bucket, Direction, Filter, HeaderChange, Level, QuotaHeaders, Rejection},
     request::{
         filter::{Arrival, Call, Chain, RouteId, compressors},
@@ -31,7 +32,6 @@ use isthmus_core::{
     },
     telemetry::trace_context::request_id,
 };
-use isthmus_http::{Headers, Request};
 
 pub(crate) use self::steps::{Admission, Entry, Location, admit};
 use self::{

@@ -11,8 +11,8 @@ mod tests;
 
 use std::{cell::Cell, rc::Rc};
 
-use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{Body, Headers, Request, RequestHead, Response, Version, http2};
+use isthmus_mesh::request::response_flag::ResponseFlag;
 
 use crate::{
     protocol::{

@@ -21,9 +21,9 @@ mod log;
 
 use std::{future::poll_fn, pin::Pin, rc::Rc, task::Poll};
 
-use isthmus_core::model::filter::ScriptLimits;
 use isthmus_http::{Body, Request, Response, StatusCode};
 use isthmus_lua::{Callback, Failure, Host, Wait};
+use isthmus_mesh::model::filter::ScriptLimits;
 use serde_json::{Map, Value};
 use tokio::sync::oneshot;
 

@@ -1,5 +1,5 @@
 //! Declines offers while the application is behind or failing, and counts the requests that it gets.
-//! [`isthmus_core::request::admission`] decides.
+//! [`isthmus_mesh::request::admission`] decides.
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_http::{Method, Request, Response, StatusCode};
+use isthmus_mesh::{
     ending::Ending,
     name::SpiffeId,
     request::{
@@ -18,7 +19,6 @@ use isthmus_core::{
         route_latency::{RouteClass, Wait},
     },
 };
-use isthmus_http::{Method, Request, Response, StatusCode};
 
 use super::{Application, Caller};
 use crate::{

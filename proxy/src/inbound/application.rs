@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::port_protocol,
     name::{EndpointId, HostScope, ServiceName},
     statement::Protocol,

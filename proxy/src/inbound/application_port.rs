@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::ports;
 use isthmus_http::{Rewind, Transport};
+use isthmus_mesh::ports;
 use isthmus_runtime::slots::Slots;
 use tokio::net::TcpStream;
 

@@ -9,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{request::response_flag::ResponseFlag, statement::Protocol};
 use isthmus_http::{Rewind, Transport};
+use isthmus_mesh::{request::response_flag::ResponseFlag, statement::Protocol};
 use isthmus_runtime::keepalive;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

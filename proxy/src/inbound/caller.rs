@@ -7,11 +7,11 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_http::Transport;
+use isthmus_mesh::{
     request::{admission::CallerId, ingress::ForwardedClient},
     statement::Protocol,
 };
-use isthmus_http::Transport;
 use isthmus_wire::tunnel::Metadata;
 
 use super::application::{Application, CalledService, application_at, application_of_service};

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 
 use crate::worker::Worker;
 

@@ -2,11 +2,11 @@
 
 use std::{borrow::Cow, rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::{Request, RequestHead, Response};
+use isthmus_mesh::{
     model::filter::Direction,
     request::filter::{Arrival, Chain, RouteId},
 };
-use isthmus_http::{Request, RequestHead, Response};
 
 use super::{Application, Caller};
 use crate::{

@@ -3,8 +3,8 @@
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{ports, request::route::split_authority};
 use isthmus_http::{Method, Refusal, Request, RequestHead, Response, Service, StatusCode, Version};
+use isthmus_mesh::{ports, request::route::split_authority};
 use isthmus_runtime::slots::Slots;
 use tokio::net::TcpStream;
 

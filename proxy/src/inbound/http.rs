@@ -9,11 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{
+use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
+use isthmus_mesh::{
     model::filter::Direction,
     request::{ingress::ForwardedClient, response_flag::ResponseFlag, route::split_authority},
 };
-use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 
 use super::{
     Application, Caller,

@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_http::{ReadAhead, Request, RequestHead, Rewind, Transport, Version, http2};
+use isthmus_mesh::{
     model::{istio::Proxy, security::MtlsMode},
     name::SpiffeId,
     statement::Protocol,
 };
-use isthmus_http::{ReadAhead, Request, RequestHead, Rewind, Transport, Version, http2};
 use isthmus_runtime::{istio::IstioIdentity, slots::Slots, tls};
 use isthmus_wire::tunnel::Metadata;
 use rustls::pki_types::CertificateDer;

@@ -3,8 +3,8 @@
 
 use std::{io, mem::MaybeUninit, net::SocketAddr, time::Duration};
 
-use isthmus_core::{model::security::MtlsMode, statement::Protocol};
 use isthmus_http::Rewind;
+use isthmus_mesh::{model::security::MtlsMode, statement::Protocol};
 use isthmus_wire::movable::begins_resume;
 use socket2::SockRef;
 use tokio::{net::TcpStream, time::timeout};

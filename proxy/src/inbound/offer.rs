@@ -6,11 +6,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use isthmus_core::request::offer::Offer;
 use isthmus_http::{
     Body, Exchange, Request,
     body::{Frame, Polled, Stream},
 };
+use isthmus_mesh::request::offer::Offer;
 
 use super::Caller;
 use crate::protocol::{

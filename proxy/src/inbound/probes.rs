@@ -12,7 +12,7 @@ use std::{
 use axum::{Router, routing::get};
 use http::{HeaderMap, StatusCode, header::USER_AGENT};
 
-use isthmus_core::interception::InterceptionMode;
+use isthmus_mesh::interception::InterceptionMode;
 
 use crate::config::probe::{Hook, HttpGet, Port, Probe};
 

@@ -5,7 +5,7 @@
 
 use std::{io, time::Duration};
 
-use isthmus_core::name::EndpointId;
+use isthmus_mesh::name::EndpointId;
 use isthmus_runtime::slots::Slots;
 use isthmus_wire::{frame::Kind, tunnel::Header};
 use tokio::net::TcpStream;

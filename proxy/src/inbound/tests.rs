@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_ca::Ca;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         DirectResponse, Fence, Fences, Resource,
         filter::{Action, Direction, Filter, Filters, Level},

@@ -1,7 +1,7 @@
 //! Calls from one sidecar to a port of another pod that no service lists. The test stands in for the feed.
 
 use isthmus_ca::Ca;
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     CapturedPorts, Resource, Workload,
     security::{MtlsMode, PeerPolicy, Security},
 };

@@ -3,16 +3,16 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{
+use isthmus_http::{
+    Body, Headers, RequestHead, Response,
+    headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO, is_spelling},
+};
+use isthmus_mesh::{
     model::{
         filter::ConnectionSettings,
         ingress::{ClientCertDetails, Normalization},
     },
     request::ingress::{ForwardedClient, forwarded_client},
-};
-use isthmus_http::{
-    Body, Headers, RequestHead, Response,
-    headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO, is_spelling},
 };
 
 use crate::protocol::{

@@ -12,14 +12,14 @@ use std::{
 };
 
 use futures_util::future::OptionFuture;
-use isthmus_core::{
+use isthmus_http::{Refusal, Request, Response, Service, StatusCode, Transport};
+use isthmus_mesh::{
     model::{Actions, DirectResponse, HttpRoute, Redirect, RedirectPort, filter::Direction},
     request::{
         ingress::{Address, ForwardedClient, Misdirected, Protocol, VirtualHostRoutes},
         route::{RouteTable, split_authority},
     },
 };
-use isthmus_http::{Refusal, Request, Response, Service, StatusCode, Transport};
 use isthmus_runtime::slots::Slot;
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@
 
 use axum::{Json, Router, extract::Query, routing::get};
 use http::StatusCode;
-use isthmus_core::{
+use isthmus_mesh::{
     model::ClusterHealth,
     name::{HostScope, ServiceName},
     request::priority::PriorityList,
@@ -92,7 +92,7 @@ fn has_destination(list: &PriorityList) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::Resource;
+    use isthmus_mesh::model::Resource;
 
     use super::*;
     use crate::snapshot::{
@@ -111,7 +111,7 @@ mod tests {
             }),
             json!({
                 "kind": "service", "name": "shop/cart", "global": false, "clusterset": true, "ports": [], "routes": [],
-                "subsets": {}, "policy": isthmus_core::model::TrafficPolicy::default(),
+                "subsets": {}, "policy": isthmus_mesh::model::TrafficPolicy::default(),
             }),
             json!({"kind": "endpoints", "service": "shop/cart", "local": [], "remote": {"west": [group]}}),
             json!({"kind": "failover", "service": "shop/cart", "tiers": [tier]}),

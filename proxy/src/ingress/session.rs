@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use isthmus_core::{model::ingress::ServerTls, name::SpiffeId, request::ingress::Address};
+use isthmus_mesh::{model::ingress::ServerTls, name::SpiffeId, request::ingress::Address};
 use isthmus_runtime::tls::{self, VerifiedPeer};
 use rustls_pki_types::CertificateDer;
 

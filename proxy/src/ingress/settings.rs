@@ -1,6 +1,6 @@
 //! The settings of a connection at an ingress: those of `gatewayTopology`, unless an EnvoyFilter replaces them.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::filter::{ConnectionSettings, ProxyHeader},
     request::{filter::Chain, ingress::Address},
 };

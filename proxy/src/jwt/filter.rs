@@ -4,11 +4,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::join_all;
-use isthmus_core::{
+use isthmus_http::RequestHead;
+use isthmus_mesh::{
     model::filter::{JwtAuthentication, JwtRequirement},
     request::claims::Claims,
 };
-use isthmus_http::RequestHead;
 use isthmus_runtime::wall_clock::unix_ms;
 
 use super::{

@@ -2,8 +2,8 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use isthmus_core::request::claims::Claims;
 use isthmus_http::RequestHead;
+use isthmus_mesh::request::claims::Claims;
 
 use super::{
     Rejection,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use isthmus_core::jwt::{Key, KeySource, parse_key_set};
+use isthmus_mesh::jwt::{Key, KeySource, parse_key_set};
 use isthmus_runtime::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::{

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use isthmus_core::jwt::TokenLocation;
 use isthmus_http::{RequestHead, Target, headers::is_spelling};
+use isthmus_mesh::jwt::TokenLocation;
 
 /// A header, query parameter or cookie, by its name.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -3,7 +3,7 @@
 use std::{ops::RangeInclusive, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::{
+use isthmus_mesh::{
     jwt::JwtRule,
     request::claims::{Claims, dotted_claim},
 };

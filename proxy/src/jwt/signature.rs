@@ -5,7 +5,7 @@ use aws_lc_rs::{
     hmac,
     signature::{self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey},
 };
-use isthmus_core::jwt::{Curve, Key, KeyMaterial};
+use isthmus_mesh::jwt::{Curve, Key, KeyMaterial};
 
 use super::Rejection;
 

@@ -9,7 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{
+use isthmus_http::{Body, Request, Response, Rewind};
+use isthmus_mesh::{
     clusterset_ip,
     mcs::PortProtocol,
     model::port_protocol,
@@ -18,7 +19,6 @@ use isthmus_core::{
     service_address,
     statement::Protocol,
 };
-use isthmus_http::{Body, Request, Response, Rewind};
 use tokio::net::TcpStream;
 
 use super::{frontends, serve_client, serve_outbound_http, silent};

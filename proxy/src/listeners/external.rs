@@ -9,12 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{
+use isthmus_http::{Rewind, Transport};
+use isthmus_mesh::{
     name::HostScope,
     request::{external_hosts::Naming, response_flag::ResponseFlag},
     statement::Protocol,
 };
-use isthmus_http::{Rewind, Transport};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 

@@ -8,8 +8,8 @@ use std::{
     rc::Rc,
 };
 
-use isthmus_core::{mcs::PortProtocol, name::HostScope};
 use isthmus_http::Transport;
+use isthmus_mesh::{mcs::PortProtocol, name::HostScope};
 use isthmus_runtime::{drain::Drain, listen};
 use tokio::task::JoinHandle;
 

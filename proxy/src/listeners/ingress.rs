@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, net::SocketAddr, rc::Rc, time::Duration};
 
-use isthmus_core::{ports, request::ingress::Address};
+use isthmus_mesh::{ports, request::ingress::Address};
 use isthmus_runtime::{drain::Drain, listen, open_files, slots::Slots};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{net::TcpListener, task::JoinHandle};

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use isthmus_core::interception::InterceptionMode;
+use isthmus_mesh::interception::InterceptionMode;
 use isthmus_runtime::{open_files, slots::Slots};
 use tokio::{
     net::{TcpListener, TcpStream},

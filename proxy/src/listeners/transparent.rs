@@ -9,8 +9,8 @@
 
 use std::{io, net::SocketAddr, rc::Rc};
 
-use isthmus_core::{interception::InterceptionMode, ports};
 use isthmus_http::Transport;
+use isthmus_mesh::{interception::InterceptionMode, ports};
 use isthmus_runtime::{listen, slots::Slots};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, num::NonZeroUsize, path::PathBuf};
 
-use isthmus_core::{
+use isthmus_mesh::{
     interception::InterceptionMode,
     model::{
         NodePod, istio,

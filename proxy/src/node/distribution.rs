@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 use isthmus_runtime::feed::Upsert;
 use tokio::sync::mpsc;
 

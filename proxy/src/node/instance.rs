@@ -12,7 +12,7 @@ mod workload;
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, select_all};
-use isthmus_core::model::{CapturedPorts, NodePod};
+use isthmus_mesh::model::{CapturedPorts, NodePod};
 use isthmus_runtime::{drain::Drain, feed::Reporter};
 use isthmus_wire::node::Add;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{
     admin::{Admin, Ports},
     drain::Drain,

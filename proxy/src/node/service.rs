@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::model::{NodePod, Resource};
+use isthmus_mesh::model::{NodePod, Resource};
 use isthmus_runtime::{
     drain::Drain,
     feed::{Update, Updates},

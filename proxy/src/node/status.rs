@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::Router;
-use isthmus_core::name::qualify_pod;
+use isthmus_mesh::name::qualify_pod;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use serde::Serialize;

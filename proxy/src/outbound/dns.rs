@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PodName,
     name::{HostScope, ServiceName},
     ports,
@@ -206,7 +206,7 @@ impl Services for CurrentServices {
 mod tests {
     use std::collections::BTreeMap;
 
-    use isthmus_core::model::{Resource, Service, TrafficPolicy};
+    use isthmus_mesh::model::{Resource, Service, TrafficPolicy};
     use isthmus_runtime::feed::Upsert;
 
     use super::*;

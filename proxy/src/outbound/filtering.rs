@@ -5,8 +5,8 @@
 use std::{rc::Rc, sync::Arc, time::Instant};
 
 use futures_util::future::LocalBoxFuture;
-use isthmus_core::request::{filter::Chain, route::split_authority};
 use isthmus_http::{Request, RequestHead, Response};
+use isthmus_mesh::request::{filter::Chain, route::split_authority};
 
 use super::serve_routed;
 use crate::{

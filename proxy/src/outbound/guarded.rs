@@ -5,8 +5,8 @@
 use std::{net::SocketAddr, pin::pin, rc::Rc};
 
 use futures_util::future::LocalBoxFuture;
-use isthmus_core::{model::port_protocol, request::ingress::ForwardedClient, statement::Protocol};
 use isthmus_http::Request;
+use isthmus_mesh::{model::port_protocol, request::ingress::ForwardedClient, statement::Protocol};
 
 use crate::{
     routing::{

@@ -3,11 +3,11 @@
 
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::{Request, Response, StatusCode};
+use isthmus_mesh::{
     name::HostScope,
     request::{response_flag::ResponseFlag, route::split_authority},
 };
-use isthmus_http::{Request, Response, StatusCode};
 
 use super::respond;
 use crate::{

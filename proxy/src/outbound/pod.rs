@@ -3,12 +3,12 @@
 
 use std::{net::SocketAddr, rc::Rc};
 
-use isthmus_core::{
+use isthmus_http::Transport;
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{PodName, PortProtocol},
     name::{HostScope, ServiceName},
 };
-use isthmus_http::Transport;
 
 use super::stream::ServiceConnection;
 use crate::{

@@ -4,7 +4,8 @@
 use std::{future::poll_fn, net::SocketAddr, rc::Rc, sync::Arc, task::Poll, time::Instant};
 
 use futures_util::future::OptionFuture;
-use isthmus_core::{
+use isthmus_http::{Rewind, Transport};
+use isthmus_mesh::{
     model::{StreamRoute, port_protocol},
     name::HostScope,
     request::{
@@ -13,7 +14,6 @@ use isthmus_core::{
     },
     statement::Protocol,
 };
-use isthmus_http::{Rewind, Transport};
 use tokio::io::AsyncWriteExt;
 
 use super::guarded;

@@ -4,7 +4,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use isthmus_core::{clusterset_ip, model::Pods, name::ServiceName};
+use isthmus_mesh::{clusterset_ip, model::Pods, name::ServiceName};
 use isthmus_runtime::dns::Fetch;
 
 use crate::worker::Shared;

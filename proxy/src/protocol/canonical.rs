@@ -3,11 +3,11 @@
 
 use std::borrow::Cow;
 
-use isthmus_core::{
+use isthmus_http::{Method, RequestHead, Target, Version};
+use isthmus_mesh::{
     model::ingress::Normalization,
     request::{path, route::split_authority},
 };
-use isthmus_http::{Method, RequestHead, Target, Version};
 
 use crate::protocol::headers::set_authority;
 

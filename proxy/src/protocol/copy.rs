@@ -13,12 +13,12 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use isthmus_core::model::filter::Direction;
 use isthmus_http::{
     Transport,
     batching::{Turn, with_read_buffer},
     memory::Charge,
 };
+use isthmus_mesh::model::filter::Direction;
 use tokio::io::{Interest, ReadBuf};
 
 use crate::{

@@ -1,8 +1,9 @@
-//! Shows the head of a request to the decisions of `isthmus-core`, and changes headers as they say.
+//! Shows the head of a request to the decisions of `isthmus-mesh`, and changes headers as they say.
 
 use std::{borrow::Cow, rc::Rc};
 
-use isthmus_core::{
+use isthmus_http::{Headers, RequestHead, Response, Target, Version};
+use isthmus_mesh::{
     model::HeaderOperations,
     request::{
         claims::Claims,
@@ -10,7 +11,6 @@ use isthmus_core::{
         route::{self, Fields, Source},
     },
 };
-use isthmus_http::{Headers, RequestHead, Response, Target, Version};
 
 use crate::{
     snapshot::ServiceState,

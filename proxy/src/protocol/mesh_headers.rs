@@ -2,7 +2,7 @@
 
 /// Of a request: the client sent it over HTTP/1.1, though it travels over HTTP/2.
 pub(crate) const ORIGINAL_PROTOCOL: &str = "x-isthmus-original-protocol";
-/// Of a request that the server's sidecar may decline: an [`Offer`](isthmus_core::request::offer::Offer).
+/// Of a request that the server's sidecar may decline: an [`Offer`](isthmus_mesh::request::offer::Offer).
 pub(crate) const OFFER: &str = "x-isthmus-offer";
 
 /// Of a sidecar's own error response: the response flag of what failed behind that sidecar.
@@ -13,7 +13,7 @@ pub(crate) const ERROR_DETAIL: &str = "x-isthmus-error";
 pub(crate) const NEW_CONNECTION: &str = "x-isthmus-new-connection";
 /// Of a response of a sidecar whose workload does not offer the service any more.
 pub(crate) const NOT_OFFERED: &str = "x-isthmus-not-offered";
-/// Of the response to an offer that was not delivered: a [`Decline`](isthmus_core::request::offer::Decline).
+/// Of the response to an offer that was not delivered: a [`Decline`](isthmus_mesh::request::offer::Decline).
 pub(crate) const DECLINED: &str = "x-isthmus-declined";
 /// Of an application's error: one of the application's own requests has failed meanwhile, in spite of retries.
 pub(crate) const RETRIED: &str = "x-isthmus-retried";

@@ -8,8 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{ending::Ending, request::response_flag::ResponseFlag};
 use isthmus_http::{Body, Exchange, Refusal, Response, StatusCode, body::Length};
+use isthmus_mesh::{ending::Ending, request::response_flag::ResponseFlag};
 use isthmus_wire::tunnel::Metadata;
 
 use crate::{

@@ -54,8 +54,8 @@ mod workload;
 
 use std::{ops::ControlFlow, pin::pin, rc::Rc};
 
-use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{Exchange, Request, RequestHead};
+use isthmus_mesh::request::response_flag::ResponseFlag;
 
 pub(crate) use self::{
     affinity::{Affinity, RemoteHashing},

@@ -8,7 +8,8 @@ mod request_info;
 
 use std::{borrow::Cow, net::IpAddr, pin::Pin, rc::Rc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::{Body, Request, RequestHead};
+use isthmus_mesh::{
     model::{Actions, HeaderChanges, Retries, WeightedDestination, filter::Direction},
     name::HostScope,
     request::{
@@ -19,7 +20,6 @@ use isthmus_core::{
         route::{Matched, RouteTable, cors, pick_destination},
     },
 };
-use isthmus_http::{Body, Request, RequestHead};
 
 use self::destination::{Called, Destination, GuardedHost, Unroutable, log_route};
 pub(crate) use self::{own_request::route_request, request_info::RequestInfo};

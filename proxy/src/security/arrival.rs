@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::security::MtlsMode,
     request::{
         authorization::{self, AddressDoubts, CallingProxy, Doubt},

@@ -3,14 +3,14 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::{Request, RequestHead};
+use isthmus_mesh::{
     ext_authz::Authorizer,
     request::{
         authorization::{self, Claims, Engine, RuleId, Verdict},
         filter::Phase,
     },
 };
-use isthmus_http::{Request, RequestHead};
 
 use super::{
     arrival::Arrival,

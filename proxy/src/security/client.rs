@@ -7,7 +7,7 @@ use std::{
     net::SocketAddr,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ingress::{SHARED_NAMESPACES, is_own_ingress},
         security::MtlsMode,

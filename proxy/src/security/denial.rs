@@ -1,7 +1,7 @@
 //! Why a call may not pass, and the answer to a request that may not.
 
-use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{RequestHead, Response};
+use isthmus_mesh::request::response_flag::ResponseFlag;
 
 use crate::protocol::local_reply::local_reply;
 

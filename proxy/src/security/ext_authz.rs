@@ -10,8 +10,8 @@ mod verdict;
 
 use std::rc::Rc;
 
-use isthmus_core::{ext_authz::Authorizer, request::response_flag::ResponseFlag, telemetry::trace_context::request_id};
 use isthmus_http::{Request, Response};
+use isthmus_mesh::{ext_authz::Authorizer, request::response_flag::ResponseFlag, telemetry::trace_context::request_id};
 
 pub(crate) use self::verdict::{Allowed, ResponseHeaders};
 use self::{check::Check, verdict::Verdict};

@@ -3,8 +3,8 @@
 use std::{rc::Rc, sync::Arc};
 
 use futures_util::future::LocalBoxFuture;
-use isthmus_core::request::{authorization::Claims, filter::Phase};
 use isthmus_http::{Request, RequestHead, Target};
+use isthmus_mesh::request::{authorization::Claims, filter::Phase};
 
 use super::denial::Denial;
 use crate::{protocol::headers::set_authority, telemetry::head::authority};

@@ -3,7 +3,7 @@
 //! Other Services may lead to the same port, for replication or for reads. Sidecars name their service in the handshake. A
 //! client that names none may be a writer, so it counts for every single-active service of its port.
 
-use isthmus_core::{name::ServiceName, single_active::Access};
+use isthmus_mesh::{name::ServiceName, single_active::Access};
 
 use super::{
     arrival::Arrival,

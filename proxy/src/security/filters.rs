@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use isthmus_core::ext_authz::Authorizer;
 use isthmus_http::{Body, Request};
+use isthmus_mesh::ext_authz::Authorizer;
 
 use super::{
     arrival::Arrival,

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use isthmus_core::jwt::{Key, KeySource, MAX_KEY_SET_BYTES, ProxySettings, Url, parse_key_set};
+use isthmus_mesh::jwt::{Key, KeySource, MAX_KEY_SET_BYTES, ProxySettings, Url, parse_key_set};
 use prometheus::{IntCounterVec, Registry};
 use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};

@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::single_active::Access;
 use isthmus_http::{Body, Exchange, Request, RequestHead};
+use isthmus_mesh::single_active::Access;
 
 use super::{
     arrival::Arrival,

@@ -8,11 +8,11 @@ use std::{
     task::{Context, Poll},
 };
 
-use isthmus_core::request::authorization::Claims;
 use isthmus_http::{
     Body, BodyError, Headers, Request, Response, StatusCode,
     body::{Frame, Length, Polled, Stream},
 };
+use isthmus_mesh::request::authorization::Claims;
 
 use super::{
     arrival::Arrival,

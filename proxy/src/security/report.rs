@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, rc::Rc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::security::authorization::Action,
     request::authorization::{Decision, DryRun, RuleId, Verdict},
     telemetry::attribute,

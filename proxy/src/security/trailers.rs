@@ -3,12 +3,12 @@
 
 use std::task::{Context, Poll};
 
-use isthmus_core::request::ingress::ForwardedClient;
 use isthmus_http::{
     Body, Headers,
     body::{Frame, Polled, Stream},
     headers::is_spelling,
 };
+use isthmus_mesh::request::ingress::ForwardedClient;
 
 use super::{arrival::Arrival, checks::Passed};
 use crate::protocol::mesh_headers;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{HostScope, ServiceName},
     persistent_map::PersistentMap,
 };

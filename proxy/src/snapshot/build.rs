@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::tiers::{PINNED_TIER, is_by_distance},
     mcs::PortProtocol,
     model::{Endpoints, Failover, Import, Pods, Service, SpillRules, Splits, Subset, TrafficPolicy, UdpTargets},

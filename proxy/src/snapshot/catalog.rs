@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ALL_CALLERS, Drained, Fences, Mesh, RemoteCluster, Resource, istio},
     name::{ClusterName, Locality, ServiceName},
     persistent_map::PersistentMap,

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, RemoteCluster, Service},
     name::{ClusterName, EndpointId, HostScope, Locality, ServiceName},
     request::{route::RouteTable, spill::Experience},

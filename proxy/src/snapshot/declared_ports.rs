@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 
 /// For each port, how many ports of services declare each protocol.
 #[derive(Clone, Debug, Default)]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::{model::HostDefinition, name::ServiceName};
+use isthmus_mesh::{model::HostDefinition, name::ServiceName};
 
 use super::{
     ServiceState,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::{Failover, Import, Service},
     name::{ClusterName, HostScope},

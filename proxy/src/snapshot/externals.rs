@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use isthmus_core::{name::ServiceName, persistent_map::PersistentMap, request::external_hosts::ExternalHosts};
+use isthmus_mesh::{name::ServiceName, persistent_map::PersistentMap, request::external_hosts::ExternalHosts};
 use isthmus_runtime::dns::ExternalAddresses;
 use parking_lot::Mutex;
 

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, PortProtocol},
     model::{Import, Pods, cluster_proxy::Listeners},
     name::ServiceName,

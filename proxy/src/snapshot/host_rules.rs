@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     model::{Endpoint, HostPolicies},
     name::{HostScope, ServiceName},

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{PodName, PortProtocol},
     model::Resource,
@@ -56,7 +56,7 @@ fn service(fields: Value) -> Value {
     let mut service = json!({ "kind": "service", "name": "shop/db", "global": false, "clusterset": true,
         "address_index": 16, "set_address": "242.0.0.1", "addresses": ["10.96.0.7"], "exported": "all", "routes": [],
         "ports": [{ "name": "sql", "port": 80, "protocol": "tcp" }, { "name": "new", "port": 81, "protocol": "tcp" }],
-        "subsets": {}, "policy": isthmus_core::model::TrafficPolicy::default() });
+        "subsets": {}, "policy": isthmus_mesh::model::TrafficPolicy::default() });
     service.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     service
 }

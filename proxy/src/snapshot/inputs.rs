@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Endpoints, Failover, HostDefinition, Import, Pods, Resource, Service, SpillRules, Splits, TrafficPolicy,
         UdpTargets, cluster_proxy::Listeners,

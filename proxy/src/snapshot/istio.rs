@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         istio::{Pod, Waypoint},

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{PodName, PortProtocol},
     model::{ClusterHealth, Import, Pod},

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::PodName,
     model::{Endpoint, port_protocol},
@@ -167,7 +167,7 @@ pub(crate) fn service_destination(state: Arc<ServiceState>, scope: HostScope, po
 mod tests {
     use std::collections::BTreeMap;
 
-    use isthmus_core::{
+    use isthmus_mesh::{
         model::{Endpoint, EndpointState, Endpoints, Group, Resource, Service, TrafficPolicy},
         name::Locality,
         statement::{Port, Protocol},
@@ -260,7 +260,7 @@ mod tests {
         let Resource::Endpoints(endpoints) = &mut resources[0] else { panic!() };
         endpoints.local[0].state = EndpointState::Terminating;
         let name = endpoints.service.clone();
-        let list = isthmus_core::model::TerminatingEndpoints::among(&name, endpoints.local.iter()).unwrap();
+        let list = isthmus_mesh::model::TerminatingEndpoints::among(&name, endpoints.local.iter()).unwrap();
         resources.push(Resource::TerminatingEndpoints(list));
         let serves = |snapshot: Snapshot| {
             let state = snapshot.service(&name).unwrap();

@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoints, Service, Subset},
     name::ServiceName,
     request::priority::locality::Place,

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip::pod_candidates, mcs::PodName, model::Pods, name::ServiceName, persistent_map::PersistentMap,
     service_address,
 };

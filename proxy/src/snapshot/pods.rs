@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, PortProtocol},
     model::{Endpoints, Failover, FailoverCluster, FailoverTier, Group, Pod, Pods, Service, TrafficPolicy},
     name::{ClusterName, ServiceName},

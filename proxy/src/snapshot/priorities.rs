@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::fnv1a,
     model::{Algorithm, Endpoint, TrafficPolicy},
     name::HostScope,

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{PodName, PortProtocol},
     name::{HostScope, ServiceName},

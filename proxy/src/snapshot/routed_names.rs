@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{HostScope, ServiceName},
     request::external_hosts::Naming,
     statement::Protocol,

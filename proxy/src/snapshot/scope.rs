@@ -3,7 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{HostScope, ServiceName},
     request::{
         external_hosts::{ExternalHosts, Naming},

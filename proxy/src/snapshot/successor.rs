@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::Endpoint;
+use isthmus_mesh::model::Endpoint;
 
 use super::{LocalPart, ServiceState, Snapshot};
 

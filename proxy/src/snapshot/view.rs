@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, Resource, SidecarScope, Sidecars, port_protocol},
     name::ServiceName,
     request::priority::locality::NODE_LABEL,

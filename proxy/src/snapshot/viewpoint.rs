@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::SidecarScope;
+use isthmus_mesh::model::SidecarScope;
 
 /// Workloads with equal viewpoints see the same hosts, with the same ports and addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     persistent_map::PersistentMap,
 };

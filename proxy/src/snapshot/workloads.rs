@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Workload},
     persistent_map::PersistentMap,
 };
@@ -72,7 +72,7 @@ fn destinations(workload: &Workload) -> impl Iterator<Item = (IpAddr, u16)> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::CapturedPorts;
+    use isthmus_mesh::model::CapturedPorts;
 
     use super::*;
     use crate::snapshot::{

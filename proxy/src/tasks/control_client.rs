@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{CapturedPorts, without_secrets},
     name::HostScope,
     ports,

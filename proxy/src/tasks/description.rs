@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::{Json, Router, routing::get};
-use isthmus_core::{
+use isthmus_mesh::{
     model::proxy::{FixedListener, Proxy},
     name::ClusterDomain,
     ports,

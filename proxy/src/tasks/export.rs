@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::telemetry::provider::Collector;
+use isthmus_mesh::telemetry::provider::Collector;
 
 use self::{message::Failure, outage::Outage};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::request::priority::Scope;
+use isthmus_mesh::request::priority::Scope;
 use isthmus_runtime::feed::{Report, Reporter};
 use isthmus_wire::feed::{OpenConnectionCount, OpenConnections};
 use tokio::time::sleep;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, rc::Rc, time::Duration};
 
 use futures_util::{StreamExt, future::join_all, stream};
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, PortProtocol},
     name::{HostScope, ServiceName},
 };

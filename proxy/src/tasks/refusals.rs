@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::interception::{REFUSAL_LIFETIME, Signal};
+use isthmus_mesh::interception::{REFUSAL_LIFETIME, Signal};
 use socket2::SockRef;
 use tokio::time::{Instant, sleep, sleep_until};
 

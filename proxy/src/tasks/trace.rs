@@ -12,13 +12,13 @@ use axum::{
     extract::{Query, State},
     routing::get,
 };
-use isthmus_core::{
+use isthmus_http::{Body, Exchange, Headers, Method, Request, RequestHead, Target, Version};
+use isthmus_mesh::{
     model::port_protocol,
     name::HostScope,
     request::priority::{Priority, PriorityList},
     service_address,
 };
-use isthmus_http::{Body, Exchange, Headers, Method, Request, RequestHead, Target, Version};
 use isthmus_runtime::feed::TraceCall;
 use serde::Deserialize;
 use tokio::sync::{

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::telemetry::provider::{STDERR, STDOUT};
+use isthmus_mesh::telemetry::provider::{STDERR, STDOUT};
 
 use super::queue::Receiver;
 

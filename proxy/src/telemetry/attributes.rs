@@ -6,7 +6,8 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use isthmus_core::{
+use isthmus_http::{Headers, TlsParameters};
+use isthmus_mesh::{
     request::response_flag::ResponseFlag,
     telemetry::{
         Expression,
@@ -14,7 +15,6 @@ use isthmus_core::{
         trace_context::Incoming,
     },
 };
-use isthmus_http::{Headers, TlsParameters};
 
 use super::{
     certificate::PeerCertificate,

@@ -2,11 +2,11 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use isthmus_core::telemetry::{
+use isthmus_http::Headers;
+use isthmus_mesh::telemetry::{
     provider::Protocol,
     trace_context::{self, Incoming},
 };
-use isthmus_http::Headers;
 
 use super::{
     encode,

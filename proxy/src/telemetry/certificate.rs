@@ -2,7 +2,7 @@
 
 use std::{cell::OnceCell, rc::Rc};
 
-use isthmus_core::telemetry::attribute::{CertificateField, Value};
+use isthmus_mesh::telemetry::attribute::{CertificateField, Value};
 use rustls_pki_types::CertificateDer;
 
 use crate::tls::servers::ClientCertificate;

@@ -2,7 +2,7 @@
 
 use std::{cell::OnceCell, collections::HashSet, sync::Arc};
 
-use isthmus_core::telemetry::attribute::DryRun;
+use isthmus_mesh::telemetry::attribute::DryRun;
 use parking_lot::RwLock;
 use prometheus::IntCounterVec;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::telemetry::provider::OtlpLogFormat;
+use isthmus_mesh::telemetry::provider::OtlpLogFormat;
 use opentelemetry_proto::tonic::{
     common::v1::{AnyValue, KeyValue, any_value},
     logs::v1::{LogRecord, LogsData, ResourceLogs, ScopeLogs},

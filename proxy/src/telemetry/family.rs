@@ -1,6 +1,6 @@
 //! The groups and buckets of Istio's standard metrics.
 
-use isthmus_core::telemetry::metrics::Metric::{self, *};
+use isthmus_mesh::telemetry::metrics::Metric::{self, *};
 use isthmus_runtime::metrics::Description;
 
 use crate::metrics::standard;

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use isthmus_core::name::{HostScope, ServiceName, SpiffeId, cluster_domain};
+use isthmus_mesh::name::{HostScope, ServiceName, SpiffeId, cluster_domain};
 use isthmus_wire::tunnel::Metadata;
 
 /// Bytes of a label that a peer chose. Names in Kubernetes have at most 253.

@@ -1,6 +1,6 @@
 //! The listeners whose requests or connections are in the access log of an EnvoyFilter.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::filter::{Action, Direction, Filter},
     request::filter::selects_connection,
     telemetry::effective::Log,

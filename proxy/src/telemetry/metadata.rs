@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name;
+use isthmus_mesh::name;
 use isthmus_wire::tunnel::Metadata;
 
 use crate::config::Config;

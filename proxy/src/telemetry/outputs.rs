@@ -11,7 +11,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource, Telemetry,
         filter::{Direction, Filter},

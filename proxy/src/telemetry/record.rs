@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::request::response_flag::ResponseFlag;
+use isthmus_mesh::request::response_flag::ResponseFlag;
 
 use super::{
     details::Details,

@@ -8,12 +8,12 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
-use isthmus_core::telemetry::{
+use isthmus_http::{Headers, RequestHead};
+use isthmus_mesh::telemetry::{
     effective::Tracer,
     provider::Protocol,
     trace_context::{Formats, Incoming, SpanId},
 };
-use isthmus_http::{Headers, RequestHead};
 use isthmus_wire::tunnel::Accept;
 
 use super::queue::Sender;

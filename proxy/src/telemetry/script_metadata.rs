@@ -2,8 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use isthmus_core::json_size::json_size;
 use isthmus_lua::limits::MAX_METADATA;
+use isthmus_mesh::json_size::json_size;
 use serde_json::{Map, Value};
 
 /// Bytes of all values of a request, which may be the bodies of both messages.

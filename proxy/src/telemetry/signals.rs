@@ -3,8 +3,8 @@
 use std::{rc::Rc, sync::Arc};
 
 use arc_swap::{ArcSwap, Cache};
-use isthmus_core::telemetry::{effective::LogOutput, metrics::MetricOverrides, provider::Protocol, trace_context};
 use isthmus_http::{Headers, RequestHead};
+use isthmus_mesh::telemetry::{effective::LogOutput, metrics::MetricOverrides, provider::Protocol, trace_context};
 
 use super::{
     call_span::{CallSpan, TracedCall, remove_trace_headers},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::cluster_domain,
     request::response_flag::ResponseFlag,
     telemetry::{

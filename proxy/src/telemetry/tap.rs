@@ -19,7 +19,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use isthmus_core::telemetry::{
+use isthmus_mesh::telemetry::{
     attribute::Attribute,
     format::timestamp,
     tap::{Direction, Event, Filter, Peer},

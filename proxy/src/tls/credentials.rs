@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use isthmus_core::model::{Resource, credential::Pem};
+use isthmus_mesh::model::{Resource, credential::Pem};
 use isthmus_runtime::feed::Upsert;
 use parking_lot::RwLock;
 use rustls::{crypto::aws_lc_rs, sign::CertifiedKey};

@@ -13,7 +13,7 @@ mod signatures;
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         InboundListener, Resource,
         ingress::{Ingress, IngressRoutes, ServerTls, Settings},

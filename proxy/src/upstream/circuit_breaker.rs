@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU32, Ordering},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ConnectionPool, RetryBudget},
     request::retry_budget::RecentRequests,
 };

@@ -10,11 +10,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::{
+use isthmus_http::{ReadAhead, batching::TLS_SEND_BUFFER};
+use isthmus_mesh::{
     model::{Endpoint, Workload},
     name::{HostScope, ServiceName, SpiffeId},
 };
-use isthmus_http::{ReadAhead, batching::TLS_SEND_BUFFER};
 use isthmus_runtime::{
     gateway_credential,
     identity::Identity,

@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::interception::{APPLICATION_SOURCE_V4, APPLICATION_SOURCE_V6, InterceptionMode};
+use isthmus_mesh::interception::{APPLICATION_SOURCE_V4, APPLICATION_SOURCE_V6, InterceptionMode};
 use isthmus_runtime::network::Network;
 use tokio::net::{TcpSocket, TcpStream};
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{OutlierDetection, Warmup},
     name::ClusterName,
     request::{

@@ -7,7 +7,7 @@ mod tls;
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::model::Tunnel;
+use isthmus_mesh::model::Tunnel;
 
 pub(crate) use self::{
     preamble::{open_tunnel, proxy_header},

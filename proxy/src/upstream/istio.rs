@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     ClientTlsMode,
     istio::{Account, Pod, Proxy, Waypoint},
 };
@@ -52,7 +52,7 @@ impl IstioHop {
 #[cfg(test)]
 mod tests {
     use ClientTlsMode::{Disable, IstioMutual, Simple};
-    use isthmus_core::model::CapturedPorts;
+    use isthmus_mesh::model::CapturedPorts;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::model::{ConnectionPool, TcpKeepalive};
 use isthmus_http::{Transport, http2};
+use isthmus_mesh::model::{ConnectionPool, TcpKeepalive};
 use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -179,7 +179,7 @@ impl Transport for Expiring {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::Http2Keepalive;
+    use isthmus_mesh::model::Http2Keepalive;
     use tokio::{io::AsyncReadExt, net::TcpListener, task::LocalSet};
 
     use super::*;

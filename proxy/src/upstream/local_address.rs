@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, Ipv6Addr},
 };
 
-use isthmus_core::jwt::is_local_everywhere;
+use isthmus_mesh::jwt::is_local_everywhere;
 use isthmus_runtime::network::Network;
 
 /// Fails for an address of this host or its link. The caller must dial this very address, and not its name.

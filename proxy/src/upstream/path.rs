@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::tunnel::Lanes;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};

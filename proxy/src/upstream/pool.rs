@@ -14,11 +14,11 @@ use futures_util::{
     FutureExt as _,
     future::{LocalBoxFuture, Shared},
 };
-use isthmus_core::{
+use isthmus_http::{Transport, http1, http2};
+use isthmus_mesh::{
     model::ConnectionPool,
     name::{ServiceName, SpiffeId},
 };
-use isthmus_http::{Transport, http1, http2};
 use isthmus_wire::tunnel::Metadata;
 use prost::Message;
 use rustls::CommonState;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::model::Workload;
+use isthmus_mesh::model::Workload;
 
 /// The ways to the proxy that guards one port of an application.
 #[derive(Clone, Copy, Debug)]

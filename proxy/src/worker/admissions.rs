@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::request::admission::Admission;
+use isthmus_mesh::request::admission::Admission;
 use parking_lot::Mutex;
 
 /// Beyond this number of applications, those without a connection are forgotten. The cluster proxy serves many pods, which

@@ -8,7 +8,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         filter::{Action, Direction, FailureMode, Filter, JwtAuthentication, Sharing},

@@ -1,4 +1,4 @@
-//! The gates of this workload for single-active services ([`isthmus_core::single_active`]). All workers share them.
+//! The gates of this workload for single-active services ([`isthmus_mesh::single_active`]). All workers share them.
 //! They are read once for each connection, and never for a request.
 
 use std::{
@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Fences, Resource},
     name::{ClusterName, ServiceName},
     single_active::{Access, Gate, GateReport},
@@ -157,7 +157,7 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::{model::Fence, statement::single_active::Record};
+    use isthmus_mesh::{model::Fence, statement::single_active::Record};
 
     use super::*;
     use crate::snapshot::tests::upsert;

@@ -16,7 +16,7 @@ pub(crate) mod request;
 use std::{path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::model::{Resource, istio::Settings};
+use isthmus_mesh::model::{Resource, istio::Settings};
 use isthmus_runtime::{feed::Upsert, istio::IstioIdentity};
 use tokio::sync::watch;
 

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::connections::{OpenCount, Turn},
     name::{ClusterName, HostScope, ServiceName},
 };

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{mcs::PodName, name::ServiceName};
+use isthmus_mesh::{mcs::PodName, name::ServiceName};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 

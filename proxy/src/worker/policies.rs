@@ -8,7 +8,7 @@ mod prepare;
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwapOption;
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{
         Resource,

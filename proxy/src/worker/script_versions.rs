@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::model::filter::{Action, Filter, RouteSource};
+use isthmus_mesh::model::filter::{Action, Filter, RouteSource};
 use parking_lot::Mutex;
 
 /// The scripts of a workload, by their object. All workers share them, so all fall back alike.
@@ -92,7 +92,7 @@ fn sources_of(action: &mut Action) -> Vec<&mut Arc<str>> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::filter::{Level, Placement, Script};
+    use isthmus_mesh::model::filter::{Level, Placement, Script};
 
     use super::*;
 

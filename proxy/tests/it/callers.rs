@@ -8,7 +8,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use crate::support::{Cluster, PORT, Sidecar, endpoint, eventually, resources};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Service},
     name::SpiffeId,
     statement::{Consumers, Port, Protocol},

@@ -16,7 +16,7 @@ use crate::support::{
     Cluster, PORT, Sidecar, endpoint, eventually, failover_decision, gateway::Gateway, group, http, metric, resources,
     tier,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     model::{EndpointState, Endpoints, FailoverTier, Resource},
     service_address,

@@ -5,7 +5,7 @@ mod labels;
 
 use std::{net::SocketAddr, sync::atomic::Ordering};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         CapturedPorts, Resource,
         filter::{Action, Direction, Filter, Filters, Level, Placement, Script},

@@ -16,7 +16,7 @@ mod tables;
 
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
 
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 

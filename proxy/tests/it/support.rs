@@ -21,7 +21,8 @@ use isthmus_ca::{
     Ca, Settings,
     enrol::{EnrolmentRequest, mint},
 };
-use isthmus_core::{
+use isthmus_localmesh::address_plan::{ClusterAddresses, NetworkMode};
+use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     model::{
         ClusterHealth, Endpoint, EndpointState, Endpoints, Failover, FailoverCluster, FailoverTier, Group, Mesh,
@@ -30,7 +31,6 @@ use isthmus_core::{
     name::{ClusterName, Locality, MeshDomain, ServiceName, SpiffeId},
     statement::{Consumers, GatewayAddresses, Port, Protocol},
 };
-use isthmus_localmesh::address_plan::{ClusterAddresses, NetworkMode};
 use isthmus_proxy::{AccessLog, Config, Format};
 use isthmus_runtime::{
     config::Common,

@@ -8,7 +8,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use crate::support::{Cluster, PORT, Sidecar, endpoint, eventually, http, resources};
 use frames::{Attack, PREFACE, attacks};
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{identity::Identity, tls};
 use isthmus_wire::{
     frame::{self, Kind},

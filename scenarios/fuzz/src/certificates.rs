@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use isthmus_ca::{Ca, Settings};
-use isthmus_core::name::SpiffeId;
+use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{
     certificate, tls,
     trust::{RevocationList, TrustRoots},

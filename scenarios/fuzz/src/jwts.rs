@@ -5,8 +5,8 @@ use std::rc::Rc;
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use isthmus_config::resource::istio::request_authentication::RequestAuthenticationSpec;
-use isthmus_core::jwt::parse_key_set;
 use isthmus_http::{Headers, Method, RequestHead, Version};
+use isthmus_mesh::jwt::parse_key_set;
 use isthmus_proxy::jwt::{Authenticator, KeyStore};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! The text of a decline is read alike after it has been passed on in an offer, and its description never panics.
 
-use isthmus_core::request::offer::Offer;
+use isthmus_mesh::request::offer::Offer;
 
 use crate::target::Target;
 

@@ -1,6 +1,6 @@
 //! A normalised path has no dot segments and no backslashes, and an application that normalises it again gets the same.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::ingress::Normalization,
     request::path::{alternatives, normalize},
 };

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::request::ingress::proxy_protocol::{Header, parse};
+use isthmus_mesh::request::ingress::proxy_protocol::{Header, parse};
 
 use crate::target::Target;
 

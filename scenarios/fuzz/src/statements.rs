@@ -2,7 +2,7 @@
 //!
 //! The input is a content, a zero byte and an extension.
 
-use isthmus_core::statement::Content;
+use isthmus_mesh::statement::Content;
 
 use crate::target::Target;
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::BytesMut;
-use isthmus_core::name::{ServiceName, SpiffeId};
+use isthmus_mesh::name::{ServiceName, SpiffeId};
 use isthmus_runtime::gateway_credential;
 use isthmus_wire::{
     frame::{self, HEADER_LENGTH, Kind},

@@ -8,7 +8,7 @@ use crate::support::{
     url,
 };
 use isthmus_client::admin;
-use isthmus_core::selector::RELEASE;
+use isthmus_mesh::selector::RELEASE;
 use serde_json::json;
 
 /// Timeout for everything that must happen eventually.

@@ -61,7 +61,7 @@ async fn the_only_vote_is_transferred_and_with_a_witness_any_voter_may_fail() {
         wait_for_voters(member, &["us-east", "us-west", "witness"]).await;
     }
     for cluster in ["us-east", "witness"] {
-        let dashboard = SocketAddr::new(mesh.control(cluster).ip(), isthmus_core::ports::DASHBOARD);
+        let dashboard = SocketAddr::new(mesh.control(cluster).ip(), isthmus_mesh::ports::DASHBOARD);
         eventually("the dashboard misses no path to the witness", TIMEOUT, || async {
             let summary = &isthmus_client::admin::get_json(dashboard, "/api/v1/mesh").await?["summary"];
             anyhow::ensure!(summary["headline"] == "All 3 clusters are healthy.", "{cluster}: {summary}");

@@ -10,7 +10,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use isthmus_core::{ports, service_address};
 use isthmus_localmesh::{
     address_plan::NetworkMode,
     config_files::{self, process_config},
@@ -21,6 +20,7 @@ use isthmus_localmesh::{
     },
     state::StateDir,
 };
+use isthmus_mesh::{ports, service_address};
 use isthmus_runtime::parent_death;
 use serde_json::{Value, json};
 

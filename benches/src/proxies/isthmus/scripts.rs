@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use isthmus_core::ports::EXPLICIT_PROXY;
+use isthmus_mesh::ports::EXPLICIT_PROXY;
 use serde_json::json;
 
 use super::{

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_kubernetes::{
     Client,
     kubectl::{dynamic::DynamicClient, reference::ObjectKind},
 };
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! Finds the node proxy that serves an ambient pod. Every command that talks to the proxy of such a pod comes here.
 
 use anyhow::{Result, anyhow, bail};
-use isthmus_core::ports;
 use isthmus_kubernetes::{Client, kubectl::dynamic::DynamicClient};
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::generation::{self, PROXY_CONTAINER, Phase, ServedPod, has_proxy, is_running, name_of, parse};

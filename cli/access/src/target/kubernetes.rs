@@ -6,10 +6,6 @@ use std::{cell::RefCell, net::SocketAddr, path::PathBuf};
 use anyhow::{Context, Result, bail};
 use isthmus_args::{ContextArgs, WorkloadName};
 use isthmus_client::admin;
-use isthmus_core::{
-    name::{ClusterName, SYSTEM_NAMESPACE},
-    ports,
-};
 use isthmus_kubernetes::{
     Client, gateway_addresses,
     kubectl::{
@@ -17,6 +13,10 @@ use isthmus_kubernetes::{
         port_forward::{self, Pod, PortForward},
     },
     leader,
+};
+use isthmus_mesh::{
+    name::{ClusterName, SYSTEM_NAMESPACE},
+    ports,
 };
 use isthmus_output::table::field;
 use serde_json::Value;

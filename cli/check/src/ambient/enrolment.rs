@@ -8,7 +8,7 @@ use isthmus_access::{
     json::text_at,
     pods::node_of,
 };
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::{SUBJECT, Survey, log_command};

@@ -8,7 +8,7 @@ use isthmus_access::{
     node_agents::{DAEMON_SET, MAX_AGENTS, has_gate},
     pods::{is_deleted, node_of},
 };
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

@@ -1,9 +1,9 @@
 //! Collects the configuration of the cluster's DNS, and the ServiceImports.
 
 use isthmus_access::json::text_at;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_install::dns_zone;
 use isthmus_kubernetes::{coredns, kubectl::reference::Reference};
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use super::{Collector, mcs_version};

@@ -7,7 +7,7 @@ use isthmus_access::{
     json::text_at,
     node_agents::{COMPONENT, RETIRING_COMPONENT},
 };
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::{Value, json};
 
 use super::{

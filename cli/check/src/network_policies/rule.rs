@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 use isthmus_access::json::{list_at, text_at};
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::workload::{Workload, Workloads, is_tcp};

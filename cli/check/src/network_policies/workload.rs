@@ -12,7 +12,7 @@ use isthmus_access::{
     pods::{is_edge_proxy, sidecar_image},
 };
 use isthmus_config::resource::kubernetes::GLOBAL_ANNOTATION;
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::{Value, json};
 
 use crate::{

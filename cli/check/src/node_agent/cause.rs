@@ -6,7 +6,7 @@ use isthmus_access::{
     json::{list_at, text_at},
     node_agents::{DAEMON_SET, is_serving},
 };
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::Value;
 
 use super::report::Report;

@@ -117,7 +117,7 @@ fn printable_lines(lines: &[String]) -> String {
 
 /// Removes control characters, because texts of other clusters must not command the terminal.
 pub fn printable(text: &str) -> String {
-    text.replace(isthmus_core::escape::is_special, " ")
+    text.replace(isthmus_mesh::escape::is_special, " ")
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ fn frame(text: &str, size: TerminalSize) -> String {
         hidden => format!("{hidden} more with --once; Ctrl-C quits"),
     };
     let cut =
-        |line: &str| isthmus_core::escape::line(line).chars().take(size.columns.saturating_sub(1)).collect::<String>();
+        |line: &str| isthmus_mesh::escape::line(line).chars().take(size.columns.saturating_sub(1)).collect::<String>();
     let lines: Vec<_> = text.lines().take(height).chain(["", &footer]).map(cut).collect();
     format!("\x1b[H{}\x1b[J", lines.join("\x1b[K\r\n"))
 }

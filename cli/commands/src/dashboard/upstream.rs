@@ -12,12 +12,12 @@ use http::{HeaderValue, Request, header};
 use hyper_util::rt::TokioIo;
 use isthmus_access::target::active_control_pod;
 use isthmus_api::dashboard::LOGIN_HEADER;
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_kubernetes::{
     Client,
     kubectl::{port_forward::PortForward, service_proxy},
     login,
 };
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_output::stderr;
 use isthmus_runtime::disk;
 use serde_json::Value;

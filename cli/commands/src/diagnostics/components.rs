@@ -17,7 +17,6 @@ use isthmus_access::{
 };
 use isthmus_args::{ComponentSelector, WorkloadName};
 use isthmus_client::admin;
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_inject::names::INJECTED_LABEL;
 use isthmus_install::{istio_namespace, release};
 use isthmus_kubernetes::{
@@ -25,6 +24,7 @@ use isthmus_kubernetes::{
     kubectl::{dynamic::DynamicClient, reference::ObjectKind},
 };
 use isthmus_localmesh::{plan::process::Role, state::StateDir};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::Value;
 
 /// The role of a sidecar, and of an ambient pod.

@@ -7,7 +7,7 @@ use futures_util::{Stream, StreamExt, stream};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{ComponentSelector, TapArgs};
 use isthmus_client::lines::Lines;
-use isthmus_core::{
+use isthmus_mesh::{
     escape,
     telemetry::tap::{Direction, Event, Peer},
 };

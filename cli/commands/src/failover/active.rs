@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_api::OperationRow;
-use isthmus_core::duration;
+use isthmus_mesh::duration;
 use isthmus_output::time_format::format_duration;
 use serde::Serialize;
 

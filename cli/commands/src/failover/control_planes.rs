@@ -95,7 +95,7 @@ pub fn none_reachable(unreachable: &[UnreachableControl]) -> String {
 /// Returns one line for each control plane that did not answer.
 pub fn unreachable_warnings(unreachable: &[UnreachableControl]) -> String {
     let line = |control: &UnreachableControl| {
-        format!("! control of {} does not answer: {}\n", control.cluster, isthmus_core::escape::line(&control.reason))
+        format!("! control of {} does not answer: {}\n", control.cluster, isthmus_mesh::escape::line(&control.reason))
     };
     unreachable.iter().map(line).collect()
 }

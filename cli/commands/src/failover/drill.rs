@@ -21,7 +21,7 @@ use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{FailoverRow, OperationRow, StartRequest, Started};
 use isthmus_args::QueryArgs;
-use isthmus_core::{name::ClusterName, statement::operation::Action};
+use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 use isthmus_output::{stdout, time_format::format_time_from_now};
 use tokio::time::Instant;
 

@@ -18,7 +18,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_api::{OperationRow, StartRequest};
 use isthmus_args::{ChangeArgs, OperationArgs, QueryArgs};
 use isthmus_client::admin::ErrorResponse;
-use isthmus_core::statement::operation::{Action, DEFAULT_DURATION};
+use isthmus_mesh::statement::operation::{Action, DEFAULT_DURATION};
 use isthmus_output::{stdout, table, time_format};
 
 pub use author::{current_user, send as send_with_login};
@@ -143,7 +143,7 @@ fn render(operations: &[ActiveOperation]) -> String {
 pub fn describe_all(operations: &[ActiveOperation]) -> String {
     operations
         .iter()
-        .map(|operation| format!("» {}\n", isthmus_core::escape::line(&active::describe(operation))))
+        .map(|operation| format!("» {}\n", isthmus_mesh::escape::line(&active::describe(operation))))
         .collect()
 }
 

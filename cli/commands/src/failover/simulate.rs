@@ -15,7 +15,7 @@ use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{Scenario, ServiceForecast};
 use isthmus_args::QueryArgs;
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::{stdout, table};
 use serde_json::Value;
 

@@ -7,11 +7,11 @@ use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{FailoverRow, OperationRow, TierClusterRow};
 use isthmus_args::{QueryArgs, parse_service};
-use isthmus_core::escape;
 use isthmus_dashboard::{
     api::{Problem, ProblemKind},
     shares,
 };
+use isthmus_mesh::escape;
 use isthmus_output::{stdout, table, time_format::format_duration};
 use serde::Serialize;
 

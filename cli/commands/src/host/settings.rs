@@ -5,11 +5,11 @@ use std::fmt::Display;
 use anyhow::{Context, Result, bail};
 use isthmus_args::HostStartArgs;
 use isthmus_base::membership::Token;
-use isthmus_core::name::ClusterName;
 use isthmus_localmesh::{
     address_plan::NetworkMode,
     plan::{ClusterPlan, MESH_DOMAIN, Plan, Tuning, host::HostPlan},
 };
+use isthmus_mesh::name::ClusterName;
 
 use crate::join;
 

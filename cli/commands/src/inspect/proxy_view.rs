@@ -13,7 +13,7 @@ use isthmus_config::{
     analysis::{Analysis, Level, analyze},
     explain::ProxyView,
 };
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     ingress::{INGRESS_ACCOUNT, OwnGateway, TARGET_PORTS},
     proxy::Proxy,

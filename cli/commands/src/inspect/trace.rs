@@ -9,7 +9,7 @@ use isthmus_access::{
 use isthmus_args::{TraceArgs, WorkloadName, parse_service};
 use isthmus_client::admin;
 use isthmus_config::explain::ProxyView;
-use isthmus_core::name::HostScope;
+use isthmus_mesh::name::HostScope;
 use isthmus_output::{
     stderr,
     table::{self, Column, field},

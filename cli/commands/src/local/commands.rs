@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::ProcessArgs;
-use isthmus_core::name::ClusterName;
 use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
     state::StateDir,
     status::Status,
 };
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::{OutputArgs, stdout, table};
 use serde_json::Value;
 

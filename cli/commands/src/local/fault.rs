@@ -6,7 +6,6 @@ use anyhow::{Context, Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{Fault, FaultArgs, parse_service};
 use isthmus_client::admin;
-use isthmus_core::name::ClusterName;
 use isthmus_demo::{
     config::HTTP_PORT,
     fault::{self, FaultSettings},
@@ -15,6 +14,7 @@ use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
     plan::{ClusterPlan, Plan, WorkloadPlan},
 };
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::stdout;
 use serde_json::json;
 

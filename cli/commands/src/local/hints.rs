@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use isthmus_args::StateDirArg;
-use isthmus_core::{model::ingress::TARGET_PORTS, ports};
 use isthmus_localmesh::{config_files::prometheus, plan::Plan, state::StateDir};
+use isthmus_mesh::{model::ingress::TARGET_PORTS, ports};
 
 /// Returns the commands, one line each.
 pub fn hints(plan: &Plan, state: &StateDir) -> String {

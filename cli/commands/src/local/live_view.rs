@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::escape;
 use isthmus_localmesh::{
     plan::process::Role,
     status::{ClusterStatus, ProcessState, ProcessStatus, RemoteClusterStatus, Status},
     wan::links::LinkRow,
 };
+use isthmus_mesh::escape;
 use isthmus_output::{table::format_micros, terminal::TerminalSize, transport::Transport};
 
 /// Returns a frame of the live view: the status, and commands to try below it. It overwrites the previous frame line by

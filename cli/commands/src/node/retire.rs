@@ -11,11 +11,11 @@ use isthmus_access::{
     target::AdminPort,
 };
 use isthmus_client::admin::{self, ErrorResponse};
-use isthmus_core::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_kubernetes::{
     Client,
     kubectl::{dynamic::DynamicClient, reference::Reference},
 };
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use isthmus_output::stdout;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

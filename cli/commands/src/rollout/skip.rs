@@ -6,7 +6,7 @@ use http::Method;
 use isthmus_access::target::{ControlPlane, MeshTarget};
 use isthmus_api::{SkipRequest, Skipped};
 use isthmus_args::{SkipArgs, parse_service};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::{stderr, stdout};
 use serde::Serialize;
 

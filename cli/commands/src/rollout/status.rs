@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{QueryArgs, parse_service};
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     rollout::{Cause, ClusterReport, ServiceReport, State, WaitReport},
 };

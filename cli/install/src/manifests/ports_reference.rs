@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::{added_by, all, is_workload};

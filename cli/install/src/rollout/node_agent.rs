@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_access::json::{list_at, number_at, text_at};
-use isthmus_core::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use isthmus_access::json::{list_at, text_at};
 use isthmus_args::UninstallArgs;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::status::proxy_container;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use crate::{gated_pods, ownership::managed_by, release::FIELD_MANAGER, rollout::kind_and_name};

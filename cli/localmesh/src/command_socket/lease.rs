@@ -2,7 +2,7 @@
 //! closes that connection however its holder ends.
 
 use anyhow::{Context, Result};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use serde::{Deserialize, Serialize};
 
 use super::channel::Channel;

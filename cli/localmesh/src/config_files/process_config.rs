@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use isthmus_core::{model::ingress::TARGET_PORTS, name::Locality, ports};
+use isthmus_mesh::{model::ingress::TARGET_PORTS, name::Locality, ports};
 use serde_json::{Value, json};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Value, json};
 
 use crate::plan::{

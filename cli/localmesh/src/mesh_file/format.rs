@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::config::{ConfigError, parse_yaml};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;

@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use anyhow::{Result, bail, ensure};
 use futures_util::future::try_join_all;
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::disk::{make_dir, write_atomic};
 use tokio::time::{Instant, sleep};
 

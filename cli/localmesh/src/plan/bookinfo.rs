@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::address_plan::NetworkMode;
-use isthmus_core::name::InvalidName;
+use isthmus_mesh::name::InvalidName;
 
 use super::{ClusterPlan, MESH_DOMAIN, Plan, Tuning, WorkloadPlan};
 

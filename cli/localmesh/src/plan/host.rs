@@ -7,7 +7,7 @@ use std::{
     str::FromStr,
 };
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde::{Deserialize, Serialize};
 
 /// The longest DNS name.

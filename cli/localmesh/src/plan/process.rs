@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{name::ClusterName, ports};
+use isthmus_mesh::{name::ClusterName, ports};
 use serde::{Deserialize, Serialize};
 
 use crate::address_plan::{NetworkMode, cluster_of_address};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, net::IpAddr, num::NonZeroU16, str::FromStr};
 
 use anyhow::{Context, Result, ensure};
-use isthmus_core::name::{ClusterName, SYSTEM_NAMESPACE, ServiceName};
+use isthmus_mesh::name::{ClusterName, SYSTEM_NAMESPACE, ServiceName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -71,7 +71,7 @@ impl WorkloadSpec {
         );
         if let Some(account) = &self.service_account {
             let checked = ServiceName::new(&self.namespace, account);
-            checked.map_err(|error| isthmus_core::name::InvalidName { what: "a service account", ..error })?;
+            checked.map_err(|error| isthmus_mesh::name::InvalidName { what: "a service account", ..error })?;
         }
         ensure!(!self.export || !self.ports.is_empty(), "{name} has no port, so it has no Service to export");
         ensure!(self.ports.len() <= MAX_PORTS, "{name} has more than {MAX_PORTS} ports");

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use isthmus_core::ports::{ADMIN, EXPLICIT_PROXY};
+use isthmus_mesh::ports::{ADMIN, EXPLICIT_PROXY};
 
 /// Reserves admin ports, explicit proxies and the addresses of services behind a device for root and the caller of `sudo`.
 pub(super) fn install(device: &str) -> Result<()> {

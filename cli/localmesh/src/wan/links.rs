@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Result, bail};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::address_plan::NetworkMode;
 use anyhow::{Context, Result, bail};
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 
 use super::{
     links::{LinkEnd, Links},

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, ensure};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::plan::{
     ClusterPlan, Plan,

@@ -5,7 +5,7 @@ use isthmus_config::{
     analysis::{InputFile, Level, Message, analyze},
     resource::{config_map, istio::security},
 };
-use isthmus_core::model::ingress::ISTIO_NAMES_VALUE;
+use isthmus_mesh::model::ingress::ISTIO_NAMES_VALUE;
 use serde_json::Value;
 
 use super::{loss::is_loss, reach};

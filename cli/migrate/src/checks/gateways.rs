@@ -2,8 +2,8 @@
 
 use isthmus_access::json::{list_at, text_at};
 use isthmus_config::analysis::Level;
-use isthmus_core::model::ingress::{GatewayNames, INGRESS_NAMES_VALUE, ISTIO_NAMES_VALUE, IngressNames, OWN_GATEWAYS};
 use isthmus_inject::names::PROXY_CONFIG;
+use isthmus_mesh::model::ingress::{GatewayNames, INGRESS_NAMES_VALUE, ISTIO_NAMES_VALUE, IngressNames, OWN_GATEWAYS};
 use serde_json::{Value, json};
 
 use super::reach;

@@ -12,12 +12,12 @@ use hickory_proto::{
     op::{Message, ResponseCode},
     rr::Name,
 };
-use isthmus_core::{name::ServiceName, ports};
 use isthmus_localmesh::{
     collector,
     plan::{ClusterPlan, workload_spec::AddedWorkload},
     state::StateDir,
 };
+use isthmus_mesh::{name::ServiceName, ports};
 use isthmus_runtime::{
     dns::{nameservers, zone},
     network::Network,

@@ -3,7 +3,7 @@
 
 use std::{io, net::IpAddr};
 
-use isthmus_core::{clusterset_ip, ports, service_address};
+use isthmus_mesh::{clusterset_ip, ports, service_address};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

@@ -1,6 +1,6 @@
 //! Tests that a pod whose server does not listen refuses the connections of a captured client, until the server is back.
 
-use isthmus_core::{model::Resource, statement::Protocol};
+use isthmus_mesh::{model::Resource, statement::Protocol};
 use serde_json::json;
 
 use crate::capture::{

@@ -1,7 +1,7 @@
 //! Captured connections to the hosts of ServiceEntries, and to unknown destinations.
 
 use isthmus_config::analysis::{InputFile, analyze};
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 
 use crate::capture::{
     mesh::Mesh,

@@ -16,12 +16,12 @@ use isthmus_ca::{
     Ca, Settings,
     enrol::{EnrolmentRequest, mint},
 };
-use isthmus_core::{
+use isthmus_localmesh::wan::namespace::run_in_namespace;
+use isthmus_mesh::{
     model::{Endpoint, EndpointState, Endpoints, Mesh as MeshResource, Resource, Service, TrafficPolicy, TrustBundles},
     name::{Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     statement::{Consumers, Port, Protocol},
 };
-use isthmus_localmesh::wan::namespace::run_in_namespace;
 use isthmus_runtime::{
     drain::Drain,
     grpc,

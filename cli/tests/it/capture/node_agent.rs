@@ -9,7 +9,7 @@ use std::{
 };
 
 use isthmus_capture::{Backend, Ensured, Settings};
-use isthmus_core::model::node_pod::Gate;
+use isthmus_mesh::model::node_pod::Gate;
 use isthmus_node::{
     namespace::{CaptureError, Namespaces, Outcome},
     procfs::Procfs,

@@ -1,6 +1,6 @@
 //! Calls between sidecars behind a firewall such as a NetworkPolicy makes, to both addresses of a pod, and to a host port.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{CapturedPorts, Resource, Workload},
     statement::Protocol,
 };

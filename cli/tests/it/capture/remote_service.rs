@@ -6,7 +6,8 @@ mod gateway;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::mpsc};
 
-use isthmus_core::{
+use isthmus_localmesh::wan::namespace::run_in_namespace;
+use isthmus_mesh::{
     model::{
         ClusterHealth, Endpoints, Failover, FailoverCluster, FailoverTier, Group, Mesh as MeshResource, RemoteCluster,
         Resource, TrustBundles,
@@ -14,7 +15,6 @@ use isthmus_core::{
     name::ServiceName,
     statement::{GatewayAddresses, Protocol},
 };
-use isthmus_localmesh::wan::namespace::run_in_namespace;
 use tokio::sync::oneshot;
 
 use crate::capture::{

@@ -1,7 +1,7 @@
 //! PeerAuthentication and AuthorizationPolicy in pods, where clients without a sidecar reach the sidecar too.
 
 use isthmus_config::analysis::{InputFile, analyze};
-use isthmus_core::{model::Resource, statement::Protocol};
+use isthmus_mesh::{model::Resource, statement::Protocol};
 
 use crate::capture::{
     mesh::{Mesh, ServicePort},

@@ -5,7 +5,7 @@ use std::{
     process::Stdio,
 };
 
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 
 use crate::capture::{
     mesh::{Mesh, ServicePort, ServiceResources, Sidecar},

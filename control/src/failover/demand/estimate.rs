@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         steering::{TierDecision, traffic_split},
         tiers::{PINNED_TIER, TierCluster, is_by_distance},

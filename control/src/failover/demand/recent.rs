@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::feed::ServiceLoadReport;
 
 /// The time over which rates are averaged.

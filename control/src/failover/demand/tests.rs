@@ -1,7 +1,7 @@
 //! Clients in the cluster east call a service that runs there, and has a standby.
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         TICK,
         tiers::{self, Exporter},

@@ -1,6 +1,6 @@
 //! A limit that is divided among clusters, and among the proxies of one cluster.
 
-use isthmus_core::failover::tiers::{Tier, TierCluster, TierList};
+use isthmus_mesh::failover::tiers::{Tier, TierCluster, TierList};
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::Drained,
     name::{ClusterName, ServiceName},
     statement::operation::{Action, Operation},

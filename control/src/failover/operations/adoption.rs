@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use isthmus_core::name::ClusterName;
-use isthmus_core::statement::{
+use isthmus_mesh::name::ClusterName;
+use isthmus_mesh::statement::{
     Content,
     operation::{Action, Operation},
     operation_ends::{Cancellation, OperationEnds, Watermark},

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::drill::{self, RequestCounts},
     name::{ClusterName, ServiceName},
     objective::{Indicator, Objective},

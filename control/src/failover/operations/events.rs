@@ -1,6 +1,6 @@
 //! Events of operations for the history.
 
-use isthmus_core::{duration::format_duration, name::ClusterName, statement::operation::Ended};
+use isthmus_mesh::{duration::format_duration, name::ClusterName, statement::operation::Ended};
 
 use super::TrackedOperation;
 use crate::api::{Event, OPERATION};

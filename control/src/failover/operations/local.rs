@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::{
+use isthmus_mesh::statement::{
     operation::{Ended, Operation},
     operation_ends::Watermark,
 };

@@ -2,7 +2,7 @@ mod recovery;
 
 use std::{cell::RefCell, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::drill::RequestCounts,
     name::ServiceName,
     objective::{Indicator, Objective},

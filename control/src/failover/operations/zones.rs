@@ -9,7 +9,7 @@ use std::{
 };
 
 use isthmus_config::compile::{FailoverByService, Resources};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, Resource},
     name::{ClusterName, ServiceName},
 };

@@ -1,5 +1,5 @@
 use isthmus_config::compile::FailoverByService;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         TICK,
         tiers::{Tier, TierCluster, TierList},

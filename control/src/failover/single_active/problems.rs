@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
-    name::{ClusterName, ServiceName},
-    single_active::{Participant, Surroundings},
-    statement::single_active::Phase,
-};
 use isthmus_dashboard::{
     api::ProblemKind::{self, NoActiveCluster, StandbyOpen, TwoPrimaries},
     summary::ReportedProblem,
+};
+use isthmus_mesh::{
+    name::{ClusterName, ServiceName},
+    single_active::{Participant, Surroundings},
+    statement::single_active::Phase,
 };
 
 /// What one cluster knows of one service.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_api::{SwitchoverRequest, SwitchoverRow};
 use isthmus_config::compile::{Contents, Resources, ServiceFailover};
-use isthmus_core::{
+use isthmus_dashboard::summary::ReportedProblem;
+use isthmus_mesh::{
     failover_policy::SwitchMode,
     model::{
         ClusterHealth, Fence, Resource,
@@ -17,7 +18,6 @@ use isthmus_core::{
         single_active::{Record, Term, View},
     },
 };
-use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_wire::feed::FenceReport;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{name::ServiceName, statement::single_active::Record};
+use isthmus_mesh::{name::ServiceName, statement::single_active::Record};
 use tokio::sync::watch;
 
 /// The record of each single-active service.

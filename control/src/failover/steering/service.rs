@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_config::compile::ServiceFailover;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         steering::{SavedState, Signals, Steering, TierDecision, split_off_reserves, traffic_split},
         window::Window,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::PublishedPolicy,
     mcs::{ExportedPod, MAX_PODS},
     statement::{ClusterInfo, Consumers, Export, ImportRules, StateCount, Summary, lww_map::LwwMap, operation::Action},

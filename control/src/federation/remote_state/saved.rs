@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::name::{ClusterName, MeshDomain};
+use isthmus_mesh::name::{ClusterName, MeshDomain};
 use isthmus_wire::signing::MAX_BATCH;
 use serde::{Deserialize, Serialize, Serializer};
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use isthmus_core::statement::{
+use isthmus_mesh::statement::{
     Content, Version,
     content_index::ContentIndex,
     lww_map::{LwwMap, Outcome, Write},

@@ -1,7 +1,7 @@
 //! Forged statements, restarts, ejections and reinstalled clusters.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::statement::{ClusterInfo, Consumers, Export, ImportRules, TrustBundle};
+use isthmus_mesh::statement::{ClusterInfo, Consumers, Export, ImportRules, TrustBundle};
 use isthmus_wire::{
     federation::{Deleted, Snapshot},
     signing::FederationKey,

@@ -1,6 +1,6 @@
 //! A Gateway with all its routes in one resource, as proxies before wire version 3 read it.
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::ingress::{Ingress, IngressRoutes},
 };

@@ -3,7 +3,7 @@
 //! Such a proxy knows no stages, and puts the policies of a waypoint into one set with all others. That is safe unless
 //! both sides have ALLOW policies, or the tokens that one side accepts could satisfy a rule of the other.
 
-use isthmus_core::model::security::{
+use isthmus_mesh::model::security::{
     Security, Target,
     authorization::{Action, AuthorizationPolicy},
 };

@@ -1,4 +1,4 @@
-use isthmus_core::model::security::{
+use isthmus_mesh::model::security::{
     Target, Targeted,
     authorization::{Action, AuthorizationPolicy},
     waypoint::{Account, BoundPorts, Waypoints},

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::security::{
         Security, Target, Targeted,

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, HashMap};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Endpoints, Failover, Node, Resource, TransitExclusion,
         credential::Credential,
@@ -244,7 +244,7 @@ fn gateways_get_nothing_that_only_callers_need() {
 
 #[test]
 fn only_proxies_that_read_them_get_the_rules_for_spilling_and_what_is_drained() {
-    let rules = isthmus_core::model::SpillRules { service: service(1), spill: None, when_full: None, held: [].into() };
+    let rules = isthmus_mesh::model::SpillRules { service: service(1), spill: None, when_full: None, held: [].into() };
     let added = [Resource::SpillRules(rules), Resource::Drained(Default::default())].map(Arc::new);
     let cache = snapshot([endpoints(1, 1)].into_iter().chain(added).collect());
     for role in [Role::Proxy, Role::NodeProxy, Role::Gateway] {
@@ -262,7 +262,7 @@ fn only_proxies_that_read_them_get_the_rules_for_spilling_and_what_is_drained() 
 
 #[test]
 fn only_proxies_that_read_them_get_the_resources_of_pods() {
-    let terminating = isthmus_core::model::TerminatingEndpoints { service: service(1), ids: [].into() };
+    let terminating = isthmus_mesh::model::TerminatingEndpoints { service: service(1), ids: [].into() };
     let cache = snapshot(vec![endpoints(1, 1), Arc::new(Resource::TerminatingEndpoints(terminating))]);
     for (role, wire_max, gets_it) in [(Role::Proxy, 2, true), (Role::Proxy, 1, false), (Role::Gateway, 2, false)] {
         let mut client = Client::new(role, false);

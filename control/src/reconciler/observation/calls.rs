@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::failover::service_forecast::{Caller, ServiceForecast};
 use isthmus_dashboard::summary::Traffic;
+use isthmus_mesh::failover::service_forecast::{Caller, ServiceForecast};
 
 /// The callers of each service, with the number of their requests.
 #[derive(Debug, Default)]

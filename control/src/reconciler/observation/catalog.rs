@@ -7,12 +7,12 @@ use std::{
 };
 
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
-use isthmus_core::{
+use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traffic};
+use isthmus_mesh::{
     model::Resource,
     name::{ClusterName, ServiceName},
     statement::Consumers,
 };
-use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traffic};
 
 use super::local_endpoints::{Counts, LocalEndpoints};
 use crate::{

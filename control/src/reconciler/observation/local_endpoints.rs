@@ -7,11 +7,11 @@ use std::{
 };
 
 use isthmus_config::compile::Resources;
-use isthmus_core::{
+use isthmus_dashboard::{clip, summary::Entry};
+use isthmus_mesh::{
     model::{Endpoint, Endpoints, Resource},
     name::{ServiceName, SpiffeId},
 };
-use isthmus_dashboard::{clip, summary::Entry};
 
 /// The local endpoints of all services.
 #[derive(Debug, Default)]
@@ -129,7 +129,7 @@ fn version(endpoint: &Endpoint) -> Option<String> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use isthmus_core::model::{EndpointState, Reach};
+    use isthmus_mesh::model::{EndpointState, Reach};
 
     use super::*;
 

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::{ClusterName, ServiceName};
 use isthmus_dashboard::{
     api::RefusedConnection,
     clip,
     series::Resolution,
     summary::{Counts, Declines, FlowKey, FlowTable, MAX_REFUSALS, Traffic},
 };
+use isthmus_mesh::name::{ClusterName, ServiceName};
 use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport, TransferReport};
 
 use super::Window;

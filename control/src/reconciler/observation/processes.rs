@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 use isthmus_runtime::trust_report::fingerprint;
 
 use crate::{

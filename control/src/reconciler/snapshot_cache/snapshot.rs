@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use isthmus_core::persistent_map::PersistentMap;
+use isthmus_mesh::persistent_map::PersistentMap;
 use isthmus_wire::buckets;
 
 use super::{Bucket, VersionedResource};

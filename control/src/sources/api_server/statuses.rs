@@ -6,13 +6,13 @@ use std::{
 };
 
 use isthmus_config::compile::Files;
-use isthmus_core::{changed_keys::changed_keys, name::ClusterName};
 use isthmus_inject::values::Istio;
 use isthmus_kubernetes::{
     Cache, cache,
     istio_objects::selects_only_istio,
     status::{StatusUpdate, StatusUpdates},
 };
+use isthmus_mesh::{changed_keys::changed_keys, name::ClusterName};
 
 use crate::{
     objects::{Diagnostic, Objects},

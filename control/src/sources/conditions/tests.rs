@@ -1,6 +1,6 @@
 //! Tests of the conditions.
 
-use isthmus_core::mcs::merge::ConflictKind;
+use isthmus_mesh::mcs::merge::ConflictKind;
 
 use super::*;
 

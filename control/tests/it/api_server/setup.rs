@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, io::Write as _, path::PathBuf, process::Stdio};
 
 use isthmus_ca::{Ca, Settings};
 use isthmus_control::Config;
-use isthmus_core::{
+use isthmus_kubernetes::ApiServerConfig;
+use isthmus_mesh::{
     model::{Endpoint, EndpointState, Resource, Service},
     name::SpiffeId,
 };
-use isthmus_kubernetes::ApiServerConfig;
 use isthmus_runtime::{drain::Drain, feed::Registration, identity::Identity};
 
 use crate::support::{Client, TestCluster, east, member::FakeMember, mesh, registration, until};

@@ -20,7 +20,7 @@ use isthmus_control::{
         peers::{Peers, ReplicaAddresses},
     },
 };
-use isthmus_core::{name::SpiffeId, statement::Content};
+use isthmus_mesh::{name::SpiffeId, statement::Content};
 use isthmus_runtime::{
     disk::StateFile,
     drain::{Drain, DrainTrigger},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, pin::Pin, sync::Arc};
 
-use isthmus_core::statement::{Content, Version};
+use isthmus_mesh::statement::{Content, Version};
 use isthmus_runtime::{drain::Drain, grpc, identity::Identity, listen, tls};
 use isthmus_wire::federation::{
     Introduction, JoinRequest, JoinResponse, MemberRecord, PublishResponse, SessionFrame, SignedStatement, Snapshot,

@@ -7,8 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::{ClusterName, SpiffeId};
 use isthmus_http::ReadAhead;
+use isthmus_mesh::name::{ClusterName, SpiffeId};
 use isthmus_wire::tunnel::{Header, Purpose};
 use rustls_pki_types::ServerName;
 use tokio::{

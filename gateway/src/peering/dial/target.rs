@@ -6,7 +6,7 @@ use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::RemoteCluster,
     name::{ClusterName, TrustDomain},
 };

@@ -2,8 +2,8 @@
 
 use std::{io, time::Duration};
 
-use isthmus_core::statement::Consumers;
 use isthmus_gateway::{Config, transport::Transport};
+use isthmus_mesh::statement::Consumers;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use isthmus_core::statement::Consumers;
 use isthmus_gateway::transport::Transport;
+use isthmus_mesh::statement::Consumers;
 use isthmus_wire::tunnel::{Header, path_update::State};
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 

@@ -1,10 +1,10 @@
 //! Two clusters without addresses reach each other through a third one that offers transit.
 
-use isthmus_core::{
+use isthmus_gateway::{Config, stream::Stream, throttling::Rates, transport::Transport};
+use isthmus_mesh::{
     model::{Resource, TransitExclusion},
     statement::Consumers,
 };
-use isthmus_gateway::{Config, stream::Stream, throttling::Rates, transport::Transport};
 use isthmus_wire::tunnel::{Header, Purpose};
 use tokio::net::TcpListener;
 

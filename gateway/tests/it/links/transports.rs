@@ -2,12 +2,12 @@
 
 use std::{collections::HashSet, sync::Arc, time::Instant};
 
-use isthmus_core::statement::Consumers;
 use isthmus_gateway::{
     link_test::{self, Phase},
     transport::{Transport, tls as gateway_tls},
     tunnel::Tunnel,
 };
+use isthmus_mesh::statement::Consumers;
 use isthmus_runtime::tls;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -9,11 +9,6 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use isthmus_ca::{Ca, Settings};
-use isthmus_core::{
-    model::{ClusterHealth, Endpoint, EndpointState, Endpoints, RemoteCluster, Resource, Service, TrafficPolicy},
-    name::{ClusterName, MeshDomain, ServiceName},
-    statement::{Consumers, GatewayAddresses},
-};
 use isthmus_gateway::{
     Config,
     config::{DRAIN_DEADLINE_SECONDS, OUTAGE_TIMEOUT_SECONDS, STREAM_MEMORY_MIB},
@@ -22,6 +17,11 @@ use isthmus_gateway::{
     metrics::Metrics,
     run::{Gateway, Ports},
     workers::Threads,
+};
+use isthmus_mesh::{
+    model::{ClusterHealth, Endpoint, EndpointState, Endpoints, RemoteCluster, Resource, Service, TrafficPolicy},
+    name::{ClusterName, MeshDomain, ServiceName},
+    statement::{Consumers, GatewayAddresses},
 };
 use isthmus_runtime::{
     config::Common,

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use isthmus_core::{
+use isthmus_gateway::{context::Limits, transport::Transport};
+use isthmus_mesh::{
     model::{EndpointState, Resource},
     statement::Consumers,
 };
-use isthmus_gateway::{context::Limits, transport::Transport};
 use isthmus_runtime::slots::Slots;
 use tokio::time::timeout;
 

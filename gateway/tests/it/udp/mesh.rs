@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
-use isthmus_core::{
+use isthmus_gateway::{context::Limits, transport::Transport};
+use isthmus_mesh::{
     model::{Resource, UdpTarget, UdpTargets},
     statement::Consumers,
 };
-use isthmus_gateway::{context::Limits, transport::Transport};
 use isthmus_wire::{
     datagram::{self, MAX_PAYLOAD},
     tunnel::{Header, Purpose},

@@ -1,7 +1,7 @@
 //! What a flow carries, by which means, and to which endpoint.
 
-use isthmus_core::statement::Consumers;
 use isthmus_gateway::transport::Transport;
+use isthmus_mesh::statement::Consumers;
 use isthmus_wire::tunnel::Header;
 use tokio::time::timeout;
 

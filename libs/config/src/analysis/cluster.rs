@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::EndpointState,
     name::{InvalidName, Locality, qualify_pod},
     statement::GatewayAddresses,

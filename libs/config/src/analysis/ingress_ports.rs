@@ -1,6 +1,6 @@
 //! Finds destinations of an ingress that need a port and name none. Their requests would go to the port of the Gateway.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{WeightedDestination, ingress::ServerRoutes},
     request::route::destination_port,
 };

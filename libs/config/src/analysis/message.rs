@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 use serde::Serialize;
 
 use crate::{

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::is_same,
     json_size::json_size,
     model::{

@@ -1,6 +1,6 @@
 //! From the `spec` of a valid AuthorizationPolicy to the policy that proxies get.
 
-use isthmus_core::model::security::authorization::{Action, Attribute, AuthorizationPolicy, Condition, Rule};
+use isthmus_mesh::model::security::authorization::{Action, Attribute, AuthorizationPolicy, Condition, Rule};
 
 use super::inputs::located::Located;
 use crate::resource::{

@@ -6,7 +6,7 @@ mod regions;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{name::ServiceName, service_address};
+use isthmus_mesh::{name::ServiceName, service_address};
 
 use super::{
     FailoverByService, Finding, LocalCluster,

@@ -1,6 +1,6 @@
 //! Hands the Secrets that DestinationRules name to the proxies that may read them.
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     credential::READERS_ANNOTATION,
     ingress::{EGRESS_ACCOUNT, INGRESS_ACCOUNT},

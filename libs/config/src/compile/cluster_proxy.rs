@@ -1,7 +1,7 @@
 //! Finds the replicas of the cluster proxy among the workloads. The proxy is on exactly if it has replicas, so no setting
 //! can promise other clusters an endpoint that nothing serves.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::cluster_proxy::{Replicas, SERVICE_ACCOUNT},
     name::{SYSTEM_NAMESPACE, SpiffeId},
     ports,

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::{changed_keys, is_same},
     clusterset_ip,
     failover_policy::Constraints,

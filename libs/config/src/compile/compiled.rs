@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ALL_CALLERS, Resource, Service, caller_routing_key,
         ingress::{Ingress, IngressRoutes},

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{changed_keys::is_same, model::ingress::OwnGateways, name::ClusterName, statement::ImportRules};
+use isthmus_mesh::{changed_keys::is_same, model::ingress::OwnGateways, name::ClusterName, statement::ImportRules};
 
 use super::{
     Inputs,

@@ -7,7 +7,7 @@ pub(super) mod workload_entries;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::ingress::OwnGateways,
     statement::{Consumers, Port},

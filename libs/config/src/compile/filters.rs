@@ -12,7 +12,7 @@ mod traffic_extension;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{Resource, filter::Filters},
 };

@@ -1,6 +1,6 @@
 //! Findings: errors in parts of objects. Their kinds become conditions in an object's status; the reason is for people.
 
-use isthmus_core::mcs::merge::ConflictKind;
+use isthmus_mesh::mcs::merge::ConflictKind;
 use serde::{Deserialize, Serialize};
 
 /// What the finding says of a service for which a machine has no address left.

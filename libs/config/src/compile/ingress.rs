@@ -11,7 +11,7 @@ mod proxies;
 mod server_hosts;
 pub(super) mod server_tls;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     ingress::{Ingress, Server, ServerTls, Settings},
     is_default,

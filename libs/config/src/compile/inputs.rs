@@ -32,7 +32,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ClusterHealth, EndpointState, istio},
     name::{ClusterName, EndpointId, Hostname, Locality, MeshDomain, ServiceName, SpiffeId, TrustDomain},
     statement::{GatewayAddresses, content_index::ContentIndex},
@@ -121,7 +121,7 @@ pub struct Workload {
     /// Whether it has a sidecar.
     pub sidecar: SidecarState,
     /// The ports at which clients that call its address get mutual TLS. `None`: only the target ports of its services.
-    pub captured_ports: Option<isthmus_core::model::CapturedPorts>,
+    pub captured_ports: Option<isthmus_mesh::model::CapturedPorts>,
     /// True if its sidecar also accepts mutual TLS at the captured ports themselves, as it does since release 0.4.0.
     pub mtls_at_ports: bool,
     /// What its pod says beyond that. `None`: it runs on a host.

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         CapturedPorts, Resource,
         istio::{self, Account, Installation, Membership, Pod, Proxy, Settings},

@@ -7,7 +7,7 @@ pub(super) mod gateway_selectors;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::ingress::{OwnGateway, SHARED_NAMESPACES},
     name::SYSTEM_NAMESPACE,
 };

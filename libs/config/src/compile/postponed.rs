@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::name::{ClusterName, ServiceName};
+use isthmus_mesh::name::{ClusterName, ServiceName};
 
 /// The time after the last change of a service at which its changes are compiled.
 const QUIET_MS: u64 = 10_000;

@@ -5,7 +5,7 @@
 
 use std::{fmt, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{SYSTEM_NAMESPACE, ServiceName},
     telemetry::MeshConfig,
 };

@@ -21,7 +21,7 @@ pub(super) mod virtual_service;
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{model::HostDefinition, name::ServiceName, statement::Port};
+use isthmus_mesh::{model::HostDefinition, name::ServiceName, statement::Port};
 
 use self::{
     precedence::{Owners, claim, precedence},

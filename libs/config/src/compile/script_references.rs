@@ -8,7 +8,7 @@ mod lookup;
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     StringMatch,
     filter::{Direction, Filter, Property},
 };

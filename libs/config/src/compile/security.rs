@@ -13,7 +13,7 @@ mod waypoint_stage;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{
         Resource,

@@ -21,7 +21,7 @@ use std::{
     net::Ipv4Addr,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::ServiceProperties,
     model::{self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, Service, TrafficPolicy, TransitExclusion},
     name::{ClusterName, ServiceName},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PortProtocol, ServicePort, ServiceProperties, merge::Conflict},
     model::Pod,
     name::{ClusterName, ServiceName},

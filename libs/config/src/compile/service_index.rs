@@ -4,7 +4,7 @@ mod selector_index;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use self::selector_index::SelectorIndex;
 use super::{inputs::workload_changes::Changed, service::compiled_service::CompiledService};

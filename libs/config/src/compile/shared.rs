@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Mesh, Node, RemoteCluster, Resource, TrustBundles},
     name::{ClusterName, Locality},
     statement::{ClusterInfo, Content, TrustBundle},

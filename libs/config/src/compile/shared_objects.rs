@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{model::Resource, telemetry::MeshConfig};
+use isthmus_mesh::{model::Resource, telemetry::MeshConfig};
 
 use super::{
     Finding, LocalCluster, ambient_namespaces,

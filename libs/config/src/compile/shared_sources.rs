@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpRoute, Resource, StreamRoute, WeightedDestination, ingress::OwnGateways},
     name::ServiceName,
     telemetry::MeshConfig,

@@ -5,7 +5,7 @@ mod inbound;
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{EgressHost, EgressListener, Resource, SidecarScope, Sidecars};
+use isthmus_mesh::model::{EgressHost, EgressListener, Resource, SidecarScope, Sidecars};
 
 use super::{
     finding::{Finding, Kind},

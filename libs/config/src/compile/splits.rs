@@ -5,7 +5,7 @@ mod default_route;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, Resource, Routing, WeightedDestination},
     name::ServiceName,
     request::route::destination_port,

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::ClusterName,
     selector::{COMMIT_PROPERTY, RELEASE, RELEASE_PROPERTY},
     statement::{ClusterInfo, Content, ImportRules, REVOCATION_LIST_PREFIX, TrustBundle},
@@ -100,7 +100,7 @@ pub(crate) fn is_ignored_label(label: &str) -> bool {
     ];
     of_revision.contains(&label)
         || label == "apps.kubernetes.io/pod-index"
-        || label == isthmus_core::request::priority::locality::NODE_LABEL
+        || label == isthmus_mesh::request::priority::locality::NODE_LABEL
         || label.starts_with("topology.kubernetes.io/")
         || label.starts_with("isthmus.dev/")
 }

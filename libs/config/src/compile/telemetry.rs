@@ -6,7 +6,7 @@ mod targets;
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Telemetry},
     telemetry::{
         MeshConfig,

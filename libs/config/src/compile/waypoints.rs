@@ -14,7 +14,7 @@ mod waypoint;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{changed_keys::changed_keys, name::ServiceName};
+use isthmus_mesh::{changed_keys::changed_keys, name::ServiceName};
 
 use self::{binding::Binder, guard::Guards, waypoint::Attached};
 pub(crate) use self::{

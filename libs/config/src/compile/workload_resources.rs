@@ -1,7 +1,7 @@
 //! Keeps a resource for each pod with a sidecar, by which clients that call the pod's address use mutual TLS. The
 //! resource has no state and no labels, so it changes only when the pod comes and goes.
 
-use isthmus_core::model::{self, Resource};
+use isthmus_mesh::model::{self, Resource};
 
 use super::{Resources, Workload, inputs::workload_changes::WorkloadChange};
 

@@ -1,6 +1,6 @@
 //! What the security policies of one workload decide on a call, by the engine of the proxies and in their order.
 
-use isthmus_core::{
+use isthmus_mesh::{
     ext_authz::Authorizer,
     jwt::JwtRule,
     model::security::{Applied, MtlsMode, authorization::Action, waypoint::Stage},

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, net::IpAddr};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use isthmus_core::{
+use isthmus_mesh::{
     model::HeaderOperations,
     request::{
         claims::Claims,

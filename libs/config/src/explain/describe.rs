@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     AbortStatus, Actions, Algorithm, ClientTlsMode, Failover, HashKey, HeaderChanges, HttpMatch, Retries, RetryOn,
     SourceMatch, SpillRules, StreamMatch, StringMatch, TrafficPolicy, WeightedDestination,
     ingress::{Ingress, Server, ServerRoutes, ServerTls},

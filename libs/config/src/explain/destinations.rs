@@ -1,6 +1,6 @@
 //! Checks a call at every workload that it may reach. Each cluster has its own policies.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Endpoint,
         ingress::is_own_ingress,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Actions, Group, StreamRoute, WeightedDestination, filter::Action, missing_labels},
     name::{ClusterName, EndpointId, HostScope, ServiceName},
     request::{

@@ -1,6 +1,6 @@
 //! The rate limits and other filters of a proxy that apply to a request.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         filter::{Action, Direction, Filter, Filters},

@@ -1,6 +1,6 @@
 //! From the port and host that a client calls to the routes of an ingress.
 
-use isthmus_core::request::{
+use isthmus_mesh::request::{
     authorization,
     ingress::{Listener, Protocol, listeners},
     path,

@@ -1,6 +1,6 @@
 //! All security policies of one proxy, in the order in which it applies them.
 
-use isthmus_core::{
+use isthmus_mesh::{
     jwt::JwtRule,
     model::security::{
         Applied,

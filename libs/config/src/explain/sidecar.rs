@@ -1,6 +1,6 @@
 //! From the name that an application calls to the routes of its sidecar.
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PodName,
     model::{
         HostPolicies, port_protocol,

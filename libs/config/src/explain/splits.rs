@@ -1,6 +1,6 @@
 //! Describes how rollouts divide the requests for a destination.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Splits, WeightedDestination},
     split::Part,
 };

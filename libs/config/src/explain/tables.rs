@@ -1,6 +1,6 @@
 //! The rows of `isthmus proxy-config`. Each has `host`, and `port` unless it is for all ports.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpRoute, StreamRoute, WeightedDestination, ingress::ServerRoutes},
     service_address,
 };

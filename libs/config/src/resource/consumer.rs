@@ -3,7 +3,7 @@
 //! Regions share the list with clusters. In a field of their own, an older CRD would drop them, and the rest would be an
 //! export to all clusters. In this list, older CRDs and releases refuse them.
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use serde::Deserialize;
 
 /// The limit of a label value, which the name of a region is.

@@ -20,7 +20,7 @@ pub mod workload_entry;
 
 use std::time::Duration;
 
-use isthmus_core::duration;
+use isthmus_mesh::duration;
 use serde::{Deserializer, de::Error};
 
 pub use self::{destination_rule::*, virtual_service::*};

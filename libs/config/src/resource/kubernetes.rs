@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{IpFamily, PortProtocol},
     name::ClusterName,
 };
@@ -224,7 +224,7 @@ pub struct MeshClusterSpec {
     #[serde(default)]
     pub properties: BTreeMap<String, String>,
     /// The time after which the endpoints of a cluster that is down are removed; `None`: a day.
-    #[serde(default, deserialize_with = "isthmus_core::duration::optional")]
+    #[serde(default, deserialize_with = "isthmus_mesh::duration::optional")]
     pub stale_after: Option<Duration>,
 }
 

@@ -3,7 +3,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use isthmus_core::persistent_map::PersistentMap;
+use isthmus_mesh::persistent_map::PersistentMap;
 
 use super::Object;
 

@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, PortProtocol},
     model::cluster_proxy::{LISTENER_PORTS, Listener},
     name::ServiceName,

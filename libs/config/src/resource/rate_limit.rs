@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     duration,
     model::filter::FailureMode,
     name::{ClusterName, ServiceName, SpiffeId, TrustDomain},

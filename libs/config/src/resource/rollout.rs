@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::rollout::{Observation, Phase, Revision, Tool, VERSION_LABEL};
+use isthmus_mesh::rollout::{Observation, Phase, Revision, Tool, VERSION_LABEL};
 
 use super::Metadata;
 

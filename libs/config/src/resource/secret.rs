@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::model::credential::{MAX_BYTES, Pem};
+use isthmus_mesh::model::credential::{MAX_BYTES, Pem};
 use serde::Deserialize;
 
 /// What the mesh reads of a Secret.

@@ -1,6 +1,6 @@
 //! EndpointSlice (`discovery.k8s.io/v1`): a list of addresses that serve a Service. It has no `spec`.
 
-use isthmus_core::mcs::PortProtocol;
+use isthmus_mesh::mcs::PortProtocol;
 use serde::{Deserialize, Deserializer};
 
 /// The label with the name of the Service.

@@ -15,7 +15,7 @@ use isthmus_config::resource::{
     kubernetes::{Consent, MeshClusterSpec, ServiceExportSpec},
     parse_documents, parse_documents_unvalidated,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::{
         BurnRate, Cap, Connections, Constraints, ErrorRate, Failback, FailoverPolicy, Latency, ServiceSelector,
         SingleActive, Spill, SwitchMode, TierSpec, Triggers, WhenFull, WhenNothingHealthy,
@@ -61,7 +61,7 @@ fn mesh_cluster() -> Known {
 
 fn rate_limit() -> Known {
     use isthmus_config::resource::{istio::virtual_service::StringMatch, rate_limit::*};
-    use isthmus_core::{model::filter::FailureMode, telemetry::spec::WorkloadSelector};
+    use isthmus_mesh::{model::filter::FailureMode, telemetry::spec::WorkloadSelector};
     vec![
         ("spec", fields::<RateLimitSpec>()),
         ("spec.selector", fields::<WorkloadSelector>()),

@@ -1,6 +1,6 @@
 //! `GET rollouts`: the releases that Flagger or Argo Rollouts take through the clusters.
 
-use isthmus_core::rollout::{self, ClusterReport, ServiceReport, WaitReport};
+use isthmus_mesh::rollout::{self, ClusterReport, ServiceReport, WaitReport};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

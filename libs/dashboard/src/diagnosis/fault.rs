@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::ProblemKind,

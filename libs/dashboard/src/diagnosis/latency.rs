@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
+use isthmus_mesh::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
 
 use super::{
     fault::Fault,

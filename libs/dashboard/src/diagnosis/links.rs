@@ -1,6 +1,6 @@
 //! What is wrong between two clusters. Gateways describe what only they can see; the rest follows from their figures.
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use super::symptom::Symptom;
 use crate::{

@@ -1,7 +1,7 @@
 //! The authors of policy edits. A policy arrives in the federation's log and its author in the summary of its cluster,
 //! in either order.
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::{journal::Journal, state::State};
 

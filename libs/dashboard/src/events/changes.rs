@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::failover_policy::PublishedPolicy;
+use isthmus_mesh::failover_policy::PublishedPolicy;
 
 use super::authors::{self, Edit};
 use crate::{

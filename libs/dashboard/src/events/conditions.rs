@@ -1,6 +1,6 @@
 //! The conditions that hold now: failures, failovers, operations, rotations and rejected configuration.
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::{ConfigState, Event, EventKind, Health, Level, Problem, ProblemKind, RootRole, ServiceState},

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::{Event, EventKind, Level},

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::hash::fnv1a;
+use isthmus_mesh::hash::fnv1a;
 use prost::Message;
 
 use super::{Resolution, STEPS_PER_SEGMENT};

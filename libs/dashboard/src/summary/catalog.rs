@@ -1,7 +1,7 @@
 //! The services of a cluster: their local endpoints, and where its clients send their requests. It has enough of each
 //! decision for another cluster to repeat it in a simulation.
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::steering::{ClusterDecision, TierDecision, split_off_reserves, traffic_split},
     failover_policy::{FailoverPolicy, WhenNothingHealthy},
 };

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use isthmus_core::{name::ClusterName, statement::operation::Action};
+use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 use serde::{Deserialize, Serialize};
 
 use super::part::OTHER;

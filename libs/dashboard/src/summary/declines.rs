@@ -1,7 +1,7 @@
 //! The requests of a flow that the sidecars of servers declined. Any workload can report declines under any name, so the
 //! names are checked and limited. Declines for whose names there is no room still count.
 
-use isthmus_core::name::EndpointId;
+use isthmus_mesh::name::EndpointId;
 use prost::Message;
 
 /// The endpoints that a flow names. Further ones keep only their zone.

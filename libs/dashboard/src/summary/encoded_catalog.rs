@@ -1,6 +1,6 @@
 //! Encodes a catalog, and decodes and validates it entry by entry.
 
-use isthmus_core::name::{ClusterName, ServiceName};
+use isthmus_mesh::name::{ClusterName, ServiceName};
 use prost::{Message, bytes::Bytes};
 
 use super::{

@@ -6,7 +6,7 @@ use flate2::{
     Compression,
     bufread::{DeflateDecoder, DeflateEncoder},
 };
-use isthmus_core::name::InvalidName;
+use isthmus_mesh::name::InvalidName;
 
 /// Stands for the callers or services beyond the limit.
 pub const OTHER: &str = "other";

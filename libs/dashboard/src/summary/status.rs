@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{failover_policy::FailoverPolicy, hash::fnv1a, name::ClusterName};
+use isthmus_mesh::{failover_policy::FailoverPolicy, hash::fnv1a, name::ClusterName};
 use serde::{Deserialize, Serialize};
 
 use super::{

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::HashMap};
 
-use isthmus_core::failover::window::LATENCY_BUCKETS;
+use isthmus_mesh::failover::window::LATENCY_BUCKETS;
 use prost::Message;
 
 use super::{
@@ -20,7 +20,7 @@ const MAX_NAME: usize = 63 + 1 + 253;
 /// Requests and TCP connections. Counts of different proxies and clusters add up.
 #[derive(Clone, PartialEq, Message)]
 pub struct Counts {
-    /// Requests in the buckets of [`isthmus_core::failover::window::LATENCY_BOUNDS_MS`].
+    /// Requests in the buckets of [`isthmus_mesh::failover::window::LATENCY_BOUNDS_MS`].
     #[prost(uint64, repeated, tag = "1")]
     pub latency: Vec<u64>,
     /// TCP connections.

@@ -1,6 +1,6 @@
 //! Each failure is named with its cause, and a mesh without one stays quiet.
 
-use isthmus_core::failover::window::latency_bucket;
+use isthmus_mesh::failover::window::latency_bucket;
 
 use super::sample::Sample;
 use crate::{

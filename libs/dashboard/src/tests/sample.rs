@@ -5,14 +5,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
-    failover::{
-        steering::{ClusterDecision, TierDecision},
-        tiers::TierCluster,
-    },
-    failover_policy::{FailoverPolicy, PublishedPolicy},
-    name::ClusterName,
-};
 use isthmus_dashboard::{
     Dashboard, Member, Membership,
     api::{self, ConfigObject, Federation, Health, Link, LinkState, Quorum, Range, Root},
@@ -21,6 +13,14 @@ use isthmus_dashboard::{
         Catalog, Cause, Config, Counts, Entry, FlowKey, FlowTable, OpenConnections, Part, Peer, Status, Summary,
         Traffic, Trust,
     },
+};
+use isthmus_mesh::{
+    failover::{
+        steering::{ClusterDecision, TierDecision},
+        tiers::TierCluster,
+    },
+    failover_policy::{FailoverPolicy, PublishedPolicy},
+    name::ClusterName,
 };
 
 pub const START_MS: u64 = 1_800_000_000_000;

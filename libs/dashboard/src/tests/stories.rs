@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::statement::operation::{Action, Operation};
+use isthmus_mesh::statement::operation::{Action, Operation};
 
 use super::sample::Sample;
 use crate::{

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{name::ClusterName, statement::operation::Action};
+use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 
 use crate::{
     api::{Activity, ActivityKind, Health, Stuck},

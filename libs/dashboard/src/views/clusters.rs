@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::statement::operation::Action;
+use isthmus_mesh::statement::operation::Action;
 
 use crate::{
     api::{

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     duration::format_duration,
     failover_policy::{Cap, FailoverPolicy, PublishedPolicy, Spill, TierSpec, Triggers, WhenFull, WhenNothingHealthy},
     name::ClusterName,

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         call_chains,
         load_forecast::ForecastTarget,

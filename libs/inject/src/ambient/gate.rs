@@ -1,6 +1,6 @@
 //! The only addition to an ambient pod: the init container that holds its other containers until the node proxy serves it.
 
-use isthmus_core::model::node_pod::{AMBIENT_GATE_OPTION, GATE_COMMAND};
+use isthmus_mesh::model::node_pod::{AMBIENT_GATE_OPTION, GATE_COMMAND};
 use serde_json::{Value, json};
 
 use crate::{

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{model::is_default, ports};
+use isthmus_mesh::{model::is_default, ports};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

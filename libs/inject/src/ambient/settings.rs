@@ -1,7 +1,7 @@
 //! Combines the annotations of an ambient pod with the operator's values. The annotations for capture are those of a
 //! sidecar, and Istio's for ambient mode.
 
-use isthmus_core::{
+use isthmus_mesh::{
     interception::{InterceptionMode, InterfaceName, List, OptionalMode, Selection},
     model::{CapturedPorts, node_pod},
 };

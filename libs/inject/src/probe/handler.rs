@@ -3,7 +3,7 @@
 //! Probes that Kubernetes would reject are not rewritten, because errors in an environment variable would be hard to
 //! find.
 
-use isthmus_core::{header_name::is_token, ports};
+use isthmus_mesh::{header_name::is_token, ports};
 use serde_json::{Map, Value, json};
 
 use crate::pod::name;

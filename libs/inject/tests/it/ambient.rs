@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::CapturedPorts;
 use isthmus_inject::{
     Namespace, Values,
     ambient::{self, Decision, Obstacle, Profile, Settings, Skip, add_gate, remove_gate},
@@ -10,6 +9,7 @@ use isthmus_inject::{
     pod::Pod,
     values::Ambient,
 };
+use isthmus_mesh::model::CapturedPorts;
 use serde_json::{Value, json};
 
 const OURS: &str = "isthmus.dev/dataplane-mode";

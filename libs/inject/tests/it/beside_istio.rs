@@ -73,7 +73,7 @@ fn only_the_sidecar_has_the_token_for_istios_authority() {
     let spec = &injected["spec"];
     let mount = spec["initContainers"][1]["volumeMounts"].as_array().unwrap().last().unwrap();
     assert_eq!(mount["mountPath"], TOKEN_DIRECTORY);
-    assert_eq!(format!("{TOKEN_DIRECTORY}/token"), isthmus_core::model::istio::TOKEN_FILE);
+    assert_eq!(format!("{TOKEN_DIRECTORY}/token"), isthmus_mesh::model::istio::TOKEN_FILE);
     let volume = spec["volumes"].as_array().unwrap().iter().find(|volume| volume["name"] == mount["name"]).unwrap();
     let token = &volume["projected"]["sources"][0]["serviceAccountToken"];
     assert_eq!([&token["audience"], &token["path"]], ["istio-ca", "token"]);

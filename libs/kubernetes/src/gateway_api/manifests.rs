@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_config::compile::ingress::gateway_api::status::{Deployment, GATEWAY_LABEL};
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::{Value, json};
 
 use super::strategic_merge::merge;

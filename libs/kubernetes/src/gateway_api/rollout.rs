@@ -1,7 +1,7 @@
 //! How far the proxies of a Gateway are: the addresses of their Service, and whether a pod is available.
 
 use isthmus_config::compile::ingress::gateway_api::status::{Condition, Deployment, PROGRAMMED};
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 use serde_json::Value;
 
 use crate::status::{ObjectStatus, conditions::load_balancer};

@@ -2,7 +2,7 @@
 //! pod template of a Rollout is large, and may have secrets in its environment.
 
 use isthmus_config::resource::rollout::READ_FIELDS;
-use isthmus_core::rollout::VERSION_LABEL;
+use isthmus_mesh::rollout::VERSION_LABEL;
 use kube::core::DynamicObject;
 use serde_json::{Map, Value, json};
 
@@ -42,7 +42,7 @@ fn insert(document: &mut Value, path: &str, value: Value) {
 #[cfg(test)]
 mod tests {
     use isthmus_config::resource::{Body, parse_documents, rollout::Rollout};
-    use isthmus_core::rollout::Phase;
+    use isthmus_mesh::rollout::Phase;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::model::Workload;
+use isthmus_mesh::model::Workload;
 
 use super::{Spec, Status};
 use crate::gateway_service::Transport;

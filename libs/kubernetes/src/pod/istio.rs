@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::{
+use isthmus_inject::pod::{Pod, name};
+use isthmus_mesh::model::{
     CapturedPorts,
     istio::{Membership, Proxy, TLS_MODE_LABEL, TUNNEL_LABEL},
 };
-use isthmus_inject::pod::{Pod, name};
 
 /// The container of Istio's sidecars, gateways and waypoints.
 const CONTAINER: &str = "istio-proxy";

@@ -2,11 +2,11 @@
 
 use std::net::Ipv6Addr;
 
-use isthmus_core::model::{
+use isthmus_inject::{ambient::Profile, pod::Pod as JsonPod};
+use isthmus_mesh::model::{
     is_default,
     node_pod::{DnsPolicy, GATE_COMMAND, GATE_CONTAINER, Gate, are_within_limit},
 };
-use isthmus_inject::{ambient::Profile, pod::Pod as JsonPod};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -72,7 +72,7 @@ fn texts(list: Option<&Value>) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::node_pod::MAX_OPTION_BYTES;
+    use isthmus_mesh::model::node_pod::MAX_OPTION_BYTES;
     use serde_json::json;
 
     use super::*;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::mcs::{MAX_EXPORTED_METADATA, ServiceProperties};
+use isthmus_mesh::mcs::{MAX_EXPORTED_METADATA, ServiceProperties};
 
 use super::{request::MANAGED_BY_LABEL, syntax};
 

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use isthmus_config::compile::{ExportingCluster, Imports, ServiceImport};
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{IpFamily, PortProtocol, ServicePort, ServiceProperties},
     model::Pod,
     name::{SYSTEM_NAMESPACE, ServiceName},

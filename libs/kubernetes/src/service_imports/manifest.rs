@@ -1,7 +1,7 @@
 //! The content of a ServiceImport, and its reduction to the fields that the installed CRD has.
 
 use isthmus_config::compile::ServiceImport;
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{IpFamily, ServicePort},
     name::ServiceName,
 };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use isthmus_config::compile::ServiceImport;
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 use k8s_openapi::jiff::Timestamp;
 use kube::{
     Api, Client,

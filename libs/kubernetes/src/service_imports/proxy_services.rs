@@ -11,7 +11,7 @@ use std::{pin::pin, sync::Arc};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use isthmus_config::compile::Imports;
-use isthmus_core::model::cluster_proxy::NAME_LABEL;
+use isthmus_mesh::model::cluster_proxy::NAME_LABEL;
 use kube::{Api, Client, core::DynamicObject};
 use serde_json::Value;
 use tokio::{sync::watch, time::Instant};

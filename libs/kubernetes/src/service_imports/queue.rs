@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::backoff::Backoff;
 use tokio::time::Instant;
 

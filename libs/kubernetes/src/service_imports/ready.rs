@@ -1,7 +1,7 @@
 //! The condition `Ready` of a ServiceImport: whether clients can use it, and what its users should know.
 
 use isthmus_config::compile::ServiceImport;
-use isthmus_core::mcs::PortProtocol;
+use isthmus_mesh::mcs::PortProtocol;
 
 use super::exported_metadata::ExportedMetadata;
 use crate::status::{DesiredCondition, READY};
@@ -54,7 +54,7 @@ fn remarks(import: &ServiceImport, has_cluster_proxy: bool) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::mcs::merge::{Conflict, ConflictKind};
+    use isthmus_mesh::mcs::merge::{Conflict, ConflictKind};
 
     use super::*;
     use crate::service_imports::fixtures::{address, cluster_set_ip};

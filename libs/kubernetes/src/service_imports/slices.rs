@@ -12,7 +12,7 @@ use isthmus_config::{
     compile::{ExportingCluster, ServiceImport},
     resource::slice::MANAGED_BY_LABEL,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     hash,
     mcs::IpFamily,
     name::{ClusterName, Hostname, ServiceName},

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use isthmus_config::{compile::Imports, resource::slice};
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::errors::root_cause;
 use k8s_openapi::api::{core::v1::Namespace, discovery::v1::EndpointSlice};
 use kube::{

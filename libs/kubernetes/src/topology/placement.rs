@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::{
-    NodePod,
-    node_pod::{AmbientPod, Gate, Mode, UNINSTALLING_LABEL},
-};
 use isthmus_inject::{
     Namespace, Values,
     ambient::{self, Decision, Settings, Skip},
+};
+use isthmus_mesh::model::{
+    NodePod,
+    node_pod::{AmbientPod, Gate, Mode, UNINSTALLING_LABEL},
 };
 
 use crate::{

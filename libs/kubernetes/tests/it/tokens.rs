@@ -4,11 +4,11 @@
 use std::{io::Write as _, process::Stdio};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use isthmus_core::name::TOKEN_AUDIENCE;
 use isthmus_kubernetes::{
     ApiServerConfig, Client,
     token_review::{ReviewError, TokenIdentity, review},
 };
+use isthmus_mesh::name::TOKEN_AUDIENCE;
 
 const OBJECTS: &str = "
 apiVersion: v1

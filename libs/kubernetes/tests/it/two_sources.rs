@@ -9,12 +9,12 @@ use isthmus_config::{
     compile::{AddressIndexes, Compiled, Inputs, LocalCluster, Workload, compile},
     resource::{Body, Metadata, Object, parse_documents},
 };
-use isthmus_core::{
+use isthmus_kubernetes::{Cache, Kind, cache::ObjectEvent, object::WatchedObject};
+use isthmus_mesh::{
     model::{EndpointState, Resource},
     name::Locality,
     statement::GatewayAddresses,
 };
-use isthmus_kubernetes::{Cache, Kind, cache::ObjectEvent, object::WatchedObject};
 
 const FILES: &str = include_str!("../same/objects.yaml");
 const API_RESPONSES: &str = include_str!("../same/api.json");

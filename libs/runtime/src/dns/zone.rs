@@ -26,7 +26,7 @@ use hickory_proto::{
     op::ResponseCode,
     rr::{Name, Record, RecordType},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::PodName,
     name::{HostScope, ServiceName, cluster_domain},

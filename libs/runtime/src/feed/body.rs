@@ -5,7 +5,7 @@ mod lz77;
 
 use std::{cmp::Ordering, fmt, sync::Arc};
 
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 
 /// Ends the key. UTF-8 has no such byte.
 const END_OF_KEY: u8 = 0xff;
@@ -66,7 +66,7 @@ impl fmt::Debug for Body {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::TrafficPolicy;
+    use isthmus_mesh::model::TrafficPolicy;
 
     use super::*;
 

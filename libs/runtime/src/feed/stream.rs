@@ -6,7 +6,7 @@ mod trust_reports;
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use isthmus_core::{model::Resource, name::SpiffeId};
+use isthmus_mesh::{model::Resource, name::SpiffeId};
 use isthmus_wire::{
     buckets,
     feed::{self as wire, FeedRequest, FeedResponse, feed_client::FeedClient, feed_request::Request},

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{credential::Pem, istio::Roots},
     name::SpiffeId,
 };

@@ -4,7 +4,7 @@ use crate::support;
 use std::net::SocketAddr;
 
 use crate::support::{Root, within_limit};
-use isthmus_core::model::{Endpoints, Mesh, Resource, TrustBundles};
+use isthmus_mesh::model::{Endpoints, Mesh, Resource, TrustBundles};
 use isthmus_runtime::{
     drain::Drain,
     feed::{self, Hello, Registration, Report, Reporter, Role, Update, Updates},

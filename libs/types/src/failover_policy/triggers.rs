@@ -36,7 +36,7 @@ impl Default for Triggers {
 }
 
 /// A limit on the part of requests that fail within a window. Requests fail without a response, with a 5xx, or with an
-/// equivalent gRPC status. With fewer than `isthmus_core::failover::breaker::MIN_REQUESTS` requests the limit is not
+/// equivalent gRPC status. With fewer than `isthmus_mesh::failover::breaker::MIN_REQUESTS` requests the limit is not
 /// checked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -52,8 +52,8 @@ pub struct ErrorRate {
 }
 
 /// A limit on a percentile of the time to the response headers within a window. Times are counted in buckets
-/// (`isthmus_core::failover::window::LATENCY_BOUNDS_MS`): the percentile exceeds `above` only if its whole bucket does, and
-/// is less than `below` only if its whole bucket is. With fewer than `isthmus_core::failover::breaker::MIN_REQUESTS`
+/// (`isthmus_mesh::failover::window::LATENCY_BOUNDS_MS`): the percentile exceeds `above` only if its whole bucket does, and
+/// is less than `below` only if its whole bucket is. With fewer than `isthmus_mesh::failover::breaker::MIN_REQUESTS`
 /// requests the limit is not checked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]

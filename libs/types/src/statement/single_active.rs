@@ -1,4 +1,4 @@
-//! What the clusters of a single-active service tell each other. `isthmus_core::single_active` has the rules.
+//! What the clusters of a single-active service tell each other. `isthmus_mesh::single_active` has the rules.
 
 use std::{collections::BTreeMap, fmt};
 

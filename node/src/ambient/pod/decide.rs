@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use isthmus_core::{model::node_pod::Mode, ports};
+use isthmus_mesh::{model::node_pod::Mode, ports};
 
 use super::{Action, Context, Instance, Job, Origin, Phase, Pod, Rules};
 use crate::{

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use isthmus_capture::ambient::{Found, ListenerPorts};
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_wire::node::held;
 
 use crate::ambient::{

@@ -1,6 +1,6 @@
 //! The life of an ambient pod in virtual time.
 
-use isthmus_core::model::node_pod::{AmbientPod, Gate, Mode};
+use isthmus_mesh::model::node_pod::{AmbientPod, Gate, Mode};
 
 use super::*;
 use crate::{

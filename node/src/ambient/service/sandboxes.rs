@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::model::{NodePod, node_pod::Mode};
+use isthmus_mesh::model::{NodePod, node_pod::Mode};
 use tokio::sync::oneshot;
 
 use super::Service;

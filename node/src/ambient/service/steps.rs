@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::NodePod;
+use isthmus_mesh::model::NodePod;
 use isthmus_wire::node::{Add, Instance, agent_message::Message};
 
 use super::{Proxy, Service};

@@ -5,14 +5,14 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::{Body, Request, RequestHead};
+use isthmus_mesh::{
     model::filter::{JwtAuthentication, JwtRequirement},
     request::{
         claims::Claims,
         filter::{Call, Chain, Requirements, requirements, rule_requirements},
     },
 };
-use isthmus_http::{Body, Request, RequestHead};
 
 use super::authorization::Position;
 use crate::{

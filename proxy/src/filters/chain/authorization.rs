@@ -5,14 +5,14 @@
 
 use std::{net::SocketAddr, rc::Rc};
 
-use isthmus_core::{
+use isthmus_http::{Body, Headers, Request, body::Length};
+use isthmus_mesh::{
     model::filter::{Action, Direction, ExternalAuthorization},
     request::{
         filter::{Arrival, Call, Chain, RouteId, authorizers},
         ingress::ForwardedClient,
     },
 };
-use isthmus_http::{Body, Headers, Request, body::Length};
 
 use crate::{
     filters::scripts::Context,

@@ -5,11 +5,11 @@ mod encoder;
 
 use std::rc::Rc;
 
-use isthmus_core::{
+use isthmus_http::{Body, Headers, Method, Request, Response, StatusCode, body::Length};
+use isthmus_mesh::{
     model::filter::{Compressor, EtagHandling},
     request::compression::{Representation, negotiate},
 };
-use isthmus_http::{Body, Headers, Method, Request, Response, StatusCode, body::Length};
 
 use self::encoder::Encoder;
 use crate::{protocol::mesh_headers::RESPONSE_FLAGS, telemetry::head::is_grpc};
@@ -126,7 +126,7 @@ fn describe_coding(headers: &mut Headers, compressor: &Compressor) {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::filter::Coding;
+    use isthmus_mesh::model::filter::Coding;
 
     use super::*;
 

@@ -7,8 +7,8 @@ mod decoder;
 
 use std::{cell::Cell, rc::Rc};
 
-use isthmus_core::model::filter::{Coding, DecompressionMode, Decompressor};
 use isthmus_http::{Body, Headers, Request, RequestHead, Response, StatusCode};
+use isthmus_mesh::model::filter::{Coding, DecompressionMode, Decompressor};
 
 use self::decoder::{Decoder, Fault};
 use super::{

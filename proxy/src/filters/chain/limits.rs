@@ -1,6 +1,7 @@
 //! Checks the local, shared and global rate limits of a request.
 
-use isthmus_core::{
+use isthmus_http::RequestHead;
+use isthmus_mesh::{
     model::filter::{Action, Bucket, GlobalLimit, Rejection},
     request::{
         filter::{Call, Charge, charges, descriptors},
@@ -8,7 +9,6 @@ use isthmus_core::{
         response_flag::ResponseFlag,
     },
 };
-use isthmus_http::RequestHead;
 
 use super::{ActiveFilters, rate_limit_service};
 use crate::{

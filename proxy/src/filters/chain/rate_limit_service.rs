@@ -2,11 +2,11 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::Headers;
+use isthmus_mesh::{
     model::filter::{Bucket, Descriptor, GlobalLimit},
     request::{headers::is_changeable, rate_limit::Grant},
 };
-use isthmus_http::Headers;
 use prost::Message;
 
 use crate::{

@@ -6,15 +6,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{
+use isthmus_http::{Body, Response, body::Frame};
+use isthmus_lua::Callback;
+use isthmus_mesh::{
     model::filter::{Action, ReplyMapper},
     request::{
         filter::{format_reply, reply_mapper},
         rate_limit::quota_headers,
     },
 };
-use isthmus_http::{Body, Response, body::Frame};
-use isthmus_lua::Callback;
 
 use super::{ActiveFilters, applies, authentication::Authentication, decompression::Decompression};
 use crate::{

@@ -3,7 +3,8 @@
 use std::{rc::Rc, sync::Arc};
 
 use futures_util::future::LocalBoxFuture;
-use isthmus_core::{
+use isthmus_http::{Request, RequestHead};
+use isthmus_mesh::{
     model::filter::{Action, Decompressor, Direction, JwtAuthentication, Script, ScriptLimits},
     request::{
         authorization::Claims,
@@ -11,7 +12,6 @@ use isthmus_core::{
     },
     telemetry::trace_context::request_id,
 };
-use isthmus_http::{Request, RequestHead};
 
 use super::{
     Earlier,

@@ -2,9 +2,9 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::name::HostScope;
 use isthmus_http::{Body, Exchange, Request, RequestHead, Response, Version};
 use isthmus_lua::{Call, Message};
+use isthmus_mesh::name::HostScope;
 use tokio::time::timeout;
 
 use super::{

@@ -2,13 +2,13 @@
 
 use std::{cell::RefCell, rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::RequestHead;
+use isthmus_lua::Property;
+use isthmus_mesh::{
     model::filter::JWT_METADATA,
     request::{claims::Claims, filter::Chain},
     telemetry::attribute::{Attribute, Attributes, CertificateField as Field, Side, Socket, Value as Fact},
 };
-use isthmus_http::RequestHead;
-use isthmus_lua::Property;
 use serde_json::{Map, Value};
 
 use crate::{
@@ -118,7 +118,7 @@ impl Context {
         let own_name = &config.common.name;
         Some(match name {
             "HOSTNAME" | "POD_NAME" => {
-                isthmus_core::name::unqualify_pod(own_name, &config.namespace).unwrap_or(own_name).to_owned()
+                isthmus_mesh::name::unqualify_pod(own_name, &config.namespace).unwrap_or(own_name).to_owned()
             }
             "INSTANCE_IP" => config.application.to_string(),
             "ISTIO_META_CLUSTER_ID" => config.common.cluster.to_string(),

@@ -1,11 +1,11 @@
 //! Which fields a script may write. It must not speak for a proxy, and must not break the framing of a message.
 
-use isthmus_core::{header_name::is_token, request::headers::is_changeable};
 use isthmus_http::{
     Headers,
     headers::{CLIENT_CERTIFICATE, is_spelling},
 };
 use isthmus_lua::Change;
+use isthmus_mesh::{header_name::is_token, request::headers::is_changeable};
 
 use crate::protocol::{headers::EXTERNAL_ADDRESS, mesh_headers};
 

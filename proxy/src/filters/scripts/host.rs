@@ -7,12 +7,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use isthmus_core::model::filter::ScriptLimits;
 use isthmus_http::{Body, Headers, RequestHead, Response, StatusCode, body::Length};
 use isthmus_lua::{
     Call, Callback, Change, Ended, Failure, Host, LogLevel, Message, Property, Section, Subject, Wait,
     limits::{Limits, MAX_MEMORY, MAX_TIME},
 };
+use isthmus_mesh::model::filter::ScriptLimits;
 use serde_json::{Map, Value};
 use tokio::time::timeout;
 

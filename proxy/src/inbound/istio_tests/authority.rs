@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::istio::{Installation, Roots, Settings};
+use isthmus_mesh::model::istio::{Installation, Roots, Settings};
 use isthmus_runtime::{
     drain::Drain,
     grpc,

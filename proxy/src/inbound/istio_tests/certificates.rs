@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, rc::Rc};
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     CapturedPorts, Resource,
     istio::{Proxy, Settings},
 };

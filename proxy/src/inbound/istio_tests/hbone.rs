@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use isthmus_core::{
+use isthmus_http::{Exchange, Headers, Method, RequestHead, Transport, Version, http2};
+use isthmus_mesh::{
     model::{
         Resource,
         istio::{Proxy, Waypoint},
@@ -13,7 +14,6 @@ use isthmus_core::{
     },
     ports,
 };
-use isthmus_http::{Exchange, Headers, Method, RequestHead, Transport, Version, http2};
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -8,7 +8,11 @@ use std::{
 
 use bytes::Bytes;
 use isthmus_ca::Ca;
-use isthmus_core::{
+use isthmus_http::{
+    Body, Exchange, Headers, Method, Refusal, Request, RequestHead, Response, Service, StatusCode, Transport, Version,
+    http1, http2,
+};
+use isthmus_mesh::{
     model::{
         Resource,
         istio::{Account, Pod, Proxy},
@@ -18,10 +22,6 @@ use isthmus_core::{
         },
     },
     name::SpiffeId,
-};
-use isthmus_http::{
-    Body, Exchange, Headers, Method, Refusal, Request, RequestHead, Response, Service, StatusCode, Transport, Version,
-    http1, http2,
 };
 use isthmus_runtime::{admin::Certificates, drain::Drain, identity::Identity, slots::Slots};
 use isthmus_wire::tunnel::Metadata;

@@ -5,13 +5,13 @@ use std::{
     rc::Rc,
 };
 
-use isthmus_core::{
-    model::{CapturedPorts, istio::Proxy, security::MtlsMode},
-    statement::Protocol,
-};
 use isthmus_http::{
     Body, Exchange, Request, Version,
     headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO},
+};
+use isthmus_mesh::{
+    model::{CapturedPorts, istio::Proxy, security::MtlsMode},
+    statement::Protocol,
 };
 use serde_json::json;
 use tokio::{

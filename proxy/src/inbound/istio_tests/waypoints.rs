@@ -1,6 +1,6 @@
 //! Which routed calls go to a waypoint of Istio's in place of the pod.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Endpoint, Resource, Service,
         istio::{Proxy, Waypoint},

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use isthmus_core::request::{filter::Chain, route::split_authority};
 use isthmus_http::{Request, RequestHead};
+use isthmus_mesh::request::{filter::Chain, route::split_authority};
 
 use super::{Connection, Found, hosts_in, tables_of};
 use crate::{

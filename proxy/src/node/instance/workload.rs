@@ -9,7 +9,7 @@ use std::{
 };
 
 use axum::{Json, Router, routing::get};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{NodePod, proxy::FixedListener},
     name::cluster_domain,
     ports,

@@ -4,7 +4,7 @@
 use std::{cell::Cell, net::SocketAddr, rc::Rc, time::Duration};
 
 use bytes::Bytes;
-use isthmus_core::name::HostScope;
+use isthmus_mesh::name::HostScope;
 use isthmus_runtime::slots::Slot;
 use isthmus_wire::datagram::IDLE_TIMEOUT;
 use prometheus::IntCounter;

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::{fnv1a, mix},
     mcs::PortProtocol,
     model::{Algorithm, HashKey},

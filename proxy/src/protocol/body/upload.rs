@@ -10,11 +10,11 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::request::route_latency::Wait;
 use isthmus_http::{
     Body, Request,
     body::{Frame, Length, Polled, Stream},
 };
+use isthmus_mesh::request::route_latency::Wait;
 use tokio::time::Instant;
 
 /// Bytes that count as sent with the head, if they are there when they are first asked for. Envoy buffers as many while

@@ -1,7 +1,7 @@
 //! Recognizes the first line of an HTTP request, byte by byte and as leniently as servers do: with any method, behind
 //! empty lines, and with other blanks than spaces. The preface of HTTP/2 is such a line too.
 
-use isthmus_core::header_name::is_token_byte;
+use isthmus_mesh::header_name::is_token_byte;
 
 /// How the third word of a request line begins. A digit follows.
 const VERSION: &[u8] = b"HTTP/";

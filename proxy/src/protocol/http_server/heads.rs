@@ -1,10 +1,10 @@
 //! What the options of an EnvoyFilter do with the heads of messages. It happens before policies, filters and routes.
 
-use isthmus_core::{
+use isthmus_http::{Headers, Method, Refusal, RequestHead, StatusCode, Version, limits::HeadLimits};
+use isthmus_mesh::{
     model::filter::{HttpOptions, Underscores},
     request::route::split_authority,
 };
-use isthmus_http::{Headers, Method, Refusal, RequestHead, StatusCode, Version, limits::HeadLimits};
 
 use crate::protocol::headers::set_authority;
 

@@ -10,12 +10,12 @@ use std::{
 };
 
 use futures_util::future::LocalBoxFuture;
-use isthmus_core::{model::filter::HttpOptions, request::filter::Chain};
 use isthmus_http::{
     BodyError, Http2Options, Refusal, Request, Response, Service, Settings, Transport, Version,
     body::{Polled, Stream},
     limits::HeadLimits,
 };
+use isthmus_mesh::{model::filter::HttpOptions, request::filter::Chain};
 
 use super::heads;
 use crate::protocol::{headers::REQUEST_ID, idle::IdleTimer, local_reply::local_reply};

@@ -8,13 +8,13 @@ mod http_proxy;
 
 use std::{io, net::SocketAddr, rc::Rc, time::Duration};
 
-use isthmus_core::{
-    jwt::{ProxySettings, Url},
-    model::{ClientTls, ClientTlsMode},
-};
 use isthmus_http::{
     Body, Exchange, Headers, Method, Request, RequestHead, Response, StatusCode, Target as RequestTarget, Transport,
     Version, body::Frame, http1::Pool,
+};
+use isthmus_mesh::{
+    jwt::{ProxySettings, Url},
+    model::{ClientTls, ClientTlsMode},
 };
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::{name::ClusterName, request::balance::Choice};
 use isthmus_http::{RequestHead, http2};
+use isthmus_mesh::{name::ClusterName, request::balance::Choice};
 
 use super::{
     Candidates, PriorityOrder, RemoteHashing, StreamOpener, TriedUpstreams,

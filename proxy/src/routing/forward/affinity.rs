@@ -2,13 +2,13 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use isthmus_core::{
+use isthmus_http::{Headers, RequestHead};
+use isthmus_mesh::{
     hash::fnv1a,
     model::{Algorithm, HashCookie, HashKey, HashTableKind},
     name::ClusterName,
     request::{hash_table::MAX_LISTED_MEMBERS, priority::Priority},
 };
-use isthmus_http::{Headers, RequestHead};
 use isthmus_wire::tunnel::{HashTable, hash_table::Kind};
 
 use super::Target;

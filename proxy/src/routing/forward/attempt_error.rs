@@ -2,12 +2,12 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::request::{
+use isthmus_http::{Delivery, Reset, Response, SendError, StatusCode};
+use isthmus_mesh::request::{
     offer::{Cause, Decline},
     response_flag::ResponseFlag,
     retry::AttemptEnd,
 };
-use isthmus_http::{Delivery, Reset, Response, SendError, StatusCode};
 
 use crate::{
     protocol::mesh_headers::DECLINED,

@@ -6,7 +6,7 @@ mod spilling;
 
 use std::{ops::ControlFlow, pin::pin, rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::ClusterName,
     request::{priority::Scope, response_flag::is_safe, retry::Retry},
 };

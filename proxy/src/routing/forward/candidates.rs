@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::mix,
     model::Algorithm,
     request::{

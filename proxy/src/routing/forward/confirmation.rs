@@ -3,8 +3,8 @@
 
 use std::{future::poll_fn, pin::pin, rc::Rc, task::Poll, time::Duration};
 
-use isthmus_core::request::priority::Scope;
 use isthmus_http::{Rewind, Transport};
+use isthmus_mesh::request::priority::Scope;
 use tokio::io::AsyncWriteExt;
 
 use super::{Connecting, StreamOpener, Target, server_of};

@@ -2,11 +2,11 @@
 
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::http2;
+use isthmus_mesh::{
     model::{ConnectionPool, Endpoint, EndpointState},
     name::{SYSTEM_NAMESPACE, ServiceName},
 };
-use isthmus_http::http2;
 use isthmus_wire::tunnel::Metadata;
 use tokio::io::AsyncWriteExt as _;
 

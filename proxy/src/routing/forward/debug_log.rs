@@ -3,7 +3,7 @@
 //! Their fields are evaluated only if the level is on, and the functions are not `async`, so they add nothing to the
 //! future of a request. The text of an error is left out where it could quote a header of the request.
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::ClusterName,
     request::retry::{AttemptEnd, Retry},
 };

@@ -5,13 +5,13 @@ use std::{
     rc::Rc,
 };
 
-use isthmus_core::{
+use isthmus_http::{RequestHead, Version, http2};
+use isthmus_mesh::{
     model::{ClientTls, ClientTlsMode, Endpoint, Reach, port_protocol},
     name::{HostScope, ServiceName},
     request::{external_hosts::is_automatic, route::split_authority},
     statement::Protocol,
 };
-use isthmus_http::{RequestHead, Version, http2};
 
 use super::{Target, istio_mutual};
 use crate::{

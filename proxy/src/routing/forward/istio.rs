@@ -4,8 +4,8 @@ mod hbone;
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use isthmus_core::{model::istio::Account, name::SpiffeId};
 use isthmus_http::{ReadAhead, Transport};
+use isthmus_mesh::{model::istio::Account, name::SpiffeId};
 use isthmus_runtime::tls;
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ClientTls, ClientTlsMode, Endpoint, Reach,
         istio::{Account, Proxy},

@@ -2,8 +2,8 @@
 
 use std::{pin::pin, rc::Rc, time::Instant};
 
-use isthmus_core::{model::Endpoint, request::response_flag::is_safe};
 use isthmus_http::RequestHead;
+use isthmus_mesh::{model::Endpoint, request::response_flag::is_safe};
 
 use super::{
     Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target,

@@ -1,9 +1,10 @@
 //! Decides which requests an endpoint may decline, and what they tell the endpoint that is asked next.
-//! [`isthmus_core::request::offer`] has the protocol.
+//! [`isthmus_mesh::request::offer`] has the protocol.
 
 use std::{borrow::Cow, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::{Body, Method, Response};
+use isthmus_mesh::{
     model::Algorithm,
     request::{
         offer::{Decline, Offer},
@@ -11,7 +12,6 @@ use isthmus_core::{
         spill::Declines,
     },
 };
-use isthmus_http::{Body, Method, Response};
 
 use super::{OutgoingRequest, Target, attempt_error::AttemptError, tally::Tally};
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::ClusterName,
     request::priority::{Priority, PriorityList, Scope},
 };

@@ -2,8 +2,8 @@
 
 use std::{any::Any, rc::Rc, sync::Arc};
 
-use isthmus_core::request::response_flag::ResponseFlag;
 use isthmus_http::{Reset, Response};
+use isthmus_mesh::request::response_flag::ResponseFlag;
 
 use super::attempt_error::AttemptError;
 use crate::{

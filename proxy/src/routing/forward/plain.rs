@@ -3,8 +3,8 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::request::response_flag::is_safe;
 use isthmus_http::{RequestHead, Transport, Version, http2};
+use isthmus_mesh::request::response_flag::is_safe;
 
 use super::{
     OutgoingRequest,

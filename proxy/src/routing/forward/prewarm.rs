@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use isthmus_core::request::priority::{FailedParts, Scope};
+use isthmus_mesh::request::priority::{FailedParts, Scope};
 
 use super::{StreamOpener, Target, candidates::choose_part};
 use crate::{snapshot::Priorities, upstream::pool::remote::Protocol, worker::Worker};

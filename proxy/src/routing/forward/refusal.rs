@@ -1,6 +1,6 @@
 //! The texts for requests and connections that no endpoint can take.
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     model::{LocalityOrder, missing_labels},
     name::{ClusterName, HostScope, ServiceName},

@@ -7,8 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{name::ClusterName, request::response_flag::ResponseFlag};
 use isthmus_http::{RequestHead, Version};
+use isthmus_mesh::{name::ClusterName, request::response_flag::ResponseFlag};
 use isthmus_wire::tunnel::{Accept, Reason};
 
 use super::{

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use isthmus_core::{
+use isthmus_http::{Headers, Response};
+use isthmus_mesh::{
     model::Retries,
     request::{
         response_flag::{ResponseFlag, Retryable},
         retry::{self, Answer, AttemptEnd, Retry},
     },
 };
-use isthmus_http::{Headers, Response};
 
 use super::{
     OutgoingRequest, Target,

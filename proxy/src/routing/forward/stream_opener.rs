@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeSet, io, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{name::SpiffeId, request::priority::Priority};
 use isthmus_http::{http1, http2};
+use isthmus_mesh::{name::SpiffeId, request::priority::Priority};
 use isthmus_runtime::tls;
 use isthmus_wire::tunnel::{Accept, HashTable, Header};
 

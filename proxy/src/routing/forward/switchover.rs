@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use isthmus_core::request::response_flag::ResponseFlag;
+use isthmus_mesh::request::response_flag::ResponseFlag;
 
 use super::{
     Target,

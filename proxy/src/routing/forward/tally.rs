@@ -10,7 +10,8 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_http::{Body, Method, body::Length};
+use isthmus_mesh::{
     ending::Ending,
     request::{
         offer::{Cause, Offer},
@@ -19,7 +20,6 @@ use isthmus_core::{
         route_latency::{RouteClass, Wait},
     },
 };
-use isthmus_http::{Body, Method, body::Length};
 
 use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError};
 use crate::{

@@ -2,12 +2,12 @@
 
 use std::{pin::pin, rc::Rc, sync::Arc};
 
-use isthmus_core::{
+use isthmus_http::{RequestHead, Version, http2};
+use isthmus_mesh::{
     model::{Algorithm, ConnectionPool, Retries, TrafficPolicy},
     name::{ClusterName, HostScope, ServiceName},
     request::priority::Priority,
 };
-use isthmus_http::{RequestHead, Version, http2};
 
 use super::{attempt_error::AttemptError, hop::HopRecorder};
 use crate::{

@@ -6,7 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::{
+use isthmus_http::{Rewind, Transport};
+use isthmus_mesh::{
     name::ClusterName,
     request::{
         outlier::RequestResult,
@@ -14,7 +15,6 @@ use isthmus_core::{
         response_flag::ResponseFlag,
     },
 };
-use isthmus_http::{Rewind, Transport};
 
 use crate::{
     protocol::response::Guard,

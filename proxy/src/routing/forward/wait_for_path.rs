@@ -4,7 +4,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::request::priority::{Priority, PriorityList, Scope};
+use isthmus_mesh::request::priority::{Priority, PriorityList, Scope};
 
 use crate::worker::Worker;
 

@@ -2,11 +2,11 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::{Request, RequestHead, Response, StatusCode, Target};
+use isthmus_mesh::{
     model::AbortStatus,
     request::{response_flag::ResponseFlag, route::is_sampled},
 };
-use isthmus_http::{Request, RequestHead, Response, StatusCode, Target};
 
 use super::{SelectedRoute, mirror};
 use crate::{

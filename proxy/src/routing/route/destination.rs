@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{WeightedDestination, port_protocol},
     name::{HostScope, ServiceName},
     request::{response_flag::ResponseFlag, route::destination_port},

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, pin::pin, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{model::Mirror, request::route::shadow_authority};
 use isthmus_http::{
     Exchange, Request,
     memory::{self, BudgetId},
 };
+use isthmus_mesh::{model::Mirror, request::route::shadow_authority};
 use parking_lot::Mutex;
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, rc::Rc, sync::Arc};
 
-use isthmus_core::name::HostScope;
 use isthmus_http::Request;
+use isthmus_mesh::name::HostScope;
 
 use super::{RequestInfo, Routing, SelectedRoute, destination::Called};
 use crate::{

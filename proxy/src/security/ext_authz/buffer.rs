@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use isthmus_core::ext_authz::BodySettings;
 use isthmus_http::{Body, Request, StatusCode, body::Length};
+use isthmus_mesh::ext_authz::BodySettings;
 
 use crate::protocol::body::buffered::{READ_TIMEOUT, read_fairly, rewound};
 

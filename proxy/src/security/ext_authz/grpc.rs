@@ -2,8 +2,8 @@
 
 use std::{net::SocketAddr, rc::Rc, time::SystemTime};
 
-use isthmus_core::{ext_authz::Authorizer, name::SpiffeId};
 use isthmus_http::{Headers, Response};
+use isthmus_mesh::{ext_authz::Authorizer, name::SpiffeId};
 use prost::Message;
 
 use super::{

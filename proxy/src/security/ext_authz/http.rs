@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use isthmus_core::{
+use isthmus_http::{Body, Exchange, Headers, Request, RequestHead, Response, Target, Version};
+use isthmus_mesh::{
     ext_authz::{Authorizer, HttpAuthorizer},
     request::headers::is_changeable,
     telemetry::format::Template,
 };
-use isthmus_http::{Body, Exchange, Headers, Request, RequestHead, Response, Target, Version};
 
 use super::{
     check::{Check, PARTIAL_BODY, text},

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use isthmus_core::ext_authz::Authorizer;
 use isthmus_http::{Request, Response};
+use isthmus_mesh::ext_authz::Authorizer;
 use tokio::time::timeout;
 
 use crate::{

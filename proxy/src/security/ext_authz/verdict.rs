@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use isthmus_core::{model::ingress::Normalization, request::headers::is_changeable};
 use isthmus_http::{Headers, Method, RequestHead, Response, Target};
+use isthmus_mesh::{model::ingress::Normalization, request::headers::is_changeable};
 
 use crate::{
     protocol::{canonical::canonicalize, local_reply::local_reply},

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     model::{
         ALL_CALLERS, CallerRouting, ClusterHealth, Endpoint, Endpoints, Failover, FailoverCluster, FailoverTier, Group,
@@ -56,7 +56,7 @@ fn cluster(name: &str, health: ClusterHealth, share: f64) -> Upsert {
         name: name.parse().unwrap(),
         region: String::new(),
         trust_domain: format!("{name}.mesh").parse().unwrap(),
-        gateways: isthmus_core::statement::GatewayAddresses::default(),
+        gateways: isthmus_mesh::statement::GatewayAddresses::default(),
         share,
         health,
         rtt_us: 0,
@@ -177,7 +177,7 @@ fn local(name: &str, zone: &str) -> Endpoint {
         labels: BTreeMap::new(),
         identity: "spiffe://local.mesh.test/ns/bookinfo/sa/details".parse().unwrap(),
         weight: 1,
-        state: isthmus_core::model::EndpointState::Ready,
+        state: isthmus_mesh::model::EndpointState::Ready,
         targets: BTreeMap::new(),
         reach: Default::default(),
     }
@@ -197,7 +197,7 @@ fn the_sidecars_locality_comes_from_its_node_and_else_from_its_configuration() {
     let first = builder.apply(vec![service("details"), upsert(Resource::Endpoints(endpoints))], &[], true);
     assert_eq!(scopes(&first).len(), 1, "without a zone: {:?}", scopes(&first));
     let locality = Locality { region: "r".into(), zone: "a".into() };
-    let node = isthmus_core::model::Node { name: "n1".into(), locality };
+    let node = isthmus_mesh::model::Node { name: "n1".into(), locality };
     let at_node = builder.apply(vec![upsert(Resource::Node(node))], &[], false);
     assert_eq!(scopes(&at_node)[0], "same zone");
     assert_eq!(scopes(&at_node).len(), 2, "{:?}", scopes(&at_node));
@@ -267,7 +267,7 @@ fn a_hidden_service_cannot_be_called_or_routed_to_and_is_still_served() {
 
 #[test]
 fn callers_use_the_routing_for_their_own_namespace() {
-    let subsets = BTreeMap::from([("v1".to_owned(), isthmus_core::model::Subset::default())]);
+    let subsets = BTreeMap::from([("v1".to_owned(), isthmus_mesh::model::Subset::default())]);
     let routing = |namespace: &str| {
         let (routes, policy) = Default::default();
         let (namespace, service) = (namespace.to_owned(), service_name("details"));

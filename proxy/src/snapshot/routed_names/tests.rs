@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ALL_CALLERS, CallerRouting, ExternalService, HostDefinition, HttpRoute, Resource, Service, TrafficPolicy,
         WeightedDestination,

@@ -1,6 +1,6 @@
 //! What a workload's labels select, before and after they change.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{EndpointState, Endpoints, LocalityOrder, LocalitySetting, Subset, TrafficPolicy, WorkloadRules},
     name::HostScope,
 };

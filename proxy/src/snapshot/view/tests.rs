@@ -1,4 +1,4 @@
-use isthmus_core::{
+use isthmus_mesh::{
     model::{CallerRouting, ExternalService, HostDefinition, Service, Subset},
     statement::Port,
 };

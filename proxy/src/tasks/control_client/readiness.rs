@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, EndpointState, Resource},
     name::ServiceName,
 };
@@ -59,7 +59,7 @@ impl LocalReadiness {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::Endpoints;
+    use isthmus_mesh::model::Endpoints;
 
     use super::*;
 

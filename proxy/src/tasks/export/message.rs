@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use isthmus_core::telemetry::provider::{Collector, Protocol};
 use isthmus_http::{Headers, Request, Response};
+use isthmus_mesh::telemetry::provider::{Collector, Protocol};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message;
 

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, time::Instant};
 
-use isthmus_core::{
+use isthmus_mesh::{
     request::{
         response_flag::ResponseFlag,
         route::{Connection, find_stream, pick_destination},

@@ -6,7 +6,7 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use isthmus_core::name::TrustDomain;
+use isthmus_mesh::name::TrustDomain;
 use isthmus_runtime::{identity::Identity, trust::TrustRoots};
 use isthmus_wire::workload::{
     X509BundlesRequest, X509BundlesResponse, X509svid, X509svidRequest, X509svidResponse,

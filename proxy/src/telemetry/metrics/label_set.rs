@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::escape;
+use isthmus_mesh::escape;
 
 use crate::telemetry::{
     family::Group,

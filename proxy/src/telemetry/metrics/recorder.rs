@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use isthmus_core::telemetry::{
+use isthmus_mesh::telemetry::{
     expression::Expression,
     metrics::{Metric, MetricOverride, MetricOverrides},
 };

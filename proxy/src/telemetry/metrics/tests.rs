@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use isthmus_core::telemetry::metrics::{Metric, MetricOverride, MetricOverrides};
+use isthmus_mesh::telemetry::metrics::{Metric, MetricOverride, MetricOverrides};
 use isthmus_wire::tunnel::Metadata;
 
 use super::{store::MAX_LABEL_SETS, *};

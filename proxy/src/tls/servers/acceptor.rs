@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         credential::Pem,
         filter::TlsOptions,

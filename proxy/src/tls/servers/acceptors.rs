@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::ingress::{CredentialSource, ServerTls, Termination},
     persistent_map::PersistentMap,
     request::ingress::{Address, ListenersBuilder},

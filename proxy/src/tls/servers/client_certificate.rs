@@ -4,7 +4,7 @@ use std::{borrow::Cow, net::IpAddr, time::Duration};
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::telemetry::attribute::{CertificateField, Value};
+use isthmus_mesh::telemetry::attribute::{CertificateField, Value};
 use x509_parser::{extensions::GeneralName, time::ASN1Time};
 
 use super::distinguished_name;

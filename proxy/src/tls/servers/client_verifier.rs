@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::{credential::Pem, ingress::ClientValidation};
+use isthmus_mesh::model::{credential::Pem, ingress::ClientValidation};
 use isthmus_runtime::tls::external::{self, Version1Verifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,

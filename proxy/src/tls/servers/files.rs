@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
-use isthmus_core::model::credential::{MAX_BYTES, Pem};
+use isthmus_mesh::model::credential::{MAX_BYTES, Pem};
 
 /// The files in use, each with what was read.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::filter::SIGNATURE_ALGORITHMS;
+use isthmus_mesh::model::filter::SIGNATURE_ALGORITHMS;
 use rustls::{
     SignatureAlgorithm, SignatureScheme,
     sign::{CertifiedKey, Signer, SigningKey},

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     ending::Ending,
     failover::window::{LATENCY_BUCKETS, latency_bucket},
 };

@@ -1,6 +1,6 @@
 //! Counts the declines of a cluster's endpoints for the load report, which has room for a few endpoints.
 
-use isthmus_core::request::offer::Cause;
+use isthmus_mesh::request::offer::Cause;
 use isthmus_wire::feed::Declines;
 
 /// The entries of one report. The last one is the sum of all further endpoints.

@@ -5,8 +5,8 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::model::{ProxyProtocol, Tunnel};
 use isthmus_http::Transport;
+use isthmus_mesh::model::{ProxyProtocol, Tunnel};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// The first bytes of version 2.

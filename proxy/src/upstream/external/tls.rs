@@ -2,8 +2,8 @@
 
 use std::{collections::HashMap, io, sync::Arc};
 
-use isthmus_core::model::{ClientTls, ClientTlsMode, credential::Pem};
 use isthmus_http::{ReadAhead, Transport};
+use isthmus_mesh::model::{ClientTls, ClientTlsMode, credential::Pem};
 use isthmus_runtime::{
     identity::Identity,
     tls::{
@@ -122,7 +122,7 @@ async fn read_certificates(settings: &ClientTls, credentials: &Credentials) -> i
 
 fn read_secret(credentials: &Credentials, name: &str) -> io::Result<Pem> {
     credentials.get(name).map(Arc::unwrap_or_clone).ok_or_else(|| {
-        let annotation = isthmus_core::model::credential::READERS_ANNOTATION;
+        let annotation = isthmus_mesh::model::credential::READERS_ANNOTATION;
         io::Error::other(format!(
             "this proxy has no Secret {name}; create it, with its service account in {annotation}"
         ))

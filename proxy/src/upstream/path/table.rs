@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::tunnel::{Headroom, Lanes};
 use tokio::sync::watch;
 

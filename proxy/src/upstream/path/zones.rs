@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_wire::tunnel::Headroom;
 
 use super::{PathState, PathUpdates};

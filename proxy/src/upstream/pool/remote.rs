@@ -21,7 +21,7 @@ mod selection;
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ConnectionPool, HashTableKind},
     name::{ClusterName, EndpointId, ServiceName},
     request::priority::RemoteSelector,

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use isthmus_core::{model::istio::Settings, name::SpiffeId};
+use isthmus_mesh::{model::istio::Settings, name::SpiffeId};
 use isthmus_runtime::{
     admin::Certificates,
     backoff::Backoff,

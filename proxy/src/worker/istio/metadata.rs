@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::{
+use isthmus_http::Headers;
+use isthmus_mesh::{
     model::istio::Pod,
     name::{cluster_domain, unqualify_pod},
 };
-use isthmus_http::Headers;
 use isthmus_wire::{
     istio::{Struct, Value, value::Kind},
     tunnel::Metadata,

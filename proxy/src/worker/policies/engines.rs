@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::security::Applied,
     request::authorization::{Engine, TrustDomains},
 };
@@ -53,7 +53,7 @@ impl Engines {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::model::security::{Security, Target, Targeted, authorization::AuthorizationPolicy};
+    use isthmus_mesh::model::security::{Security, Target, Targeted, authorization::AuthorizationPolicy};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         HostPolicies,
         security::{MtlsMode, Settings},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ingress::Normalization,
         istio::Account,

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     jwt::JwtRule,
     model::{
         istio::Account,

@@ -3,7 +3,7 @@
 
 use std::{io::ErrorKind, net::SocketAddr};
 
-use isthmus_core::{ports::EXPLICIT_PROXY, statement::Protocol};
+use isthmus_mesh::{ports::EXPLICIT_PROXY, statement::Protocol};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

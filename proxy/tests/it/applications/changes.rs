@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 use tokio::{net::TcpListener, task::JoinSet};
 
 use super::http1::Client;

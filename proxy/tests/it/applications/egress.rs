@@ -4,7 +4,7 @@ pub mod origination;
 
 use std::net::SocketAddr;
 
-use isthmus_core::ports::EXPLICIT_PROXY;
+use isthmus_mesh::ports::EXPLICIT_PROXY;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,

@@ -8,7 +8,7 @@ mod waypoints;
 
 use std::path::Path;
 
-use isthmus_core::ports::INBOUND;
+use isthmus_mesh::ports::INBOUND;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,

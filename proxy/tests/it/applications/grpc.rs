@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use h2::{RecvStream, server::SendResponse};
 use http::{HeaderMap, Request, Response};
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,

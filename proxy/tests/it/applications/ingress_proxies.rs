@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::ports::HEALTH;
+use isthmus_mesh::ports::HEALTH;
 
 use super::egress::object;
 use crate::support::{

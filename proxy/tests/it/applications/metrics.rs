@@ -2,7 +2,7 @@
 
 use axum::{Router, routing::get};
 use http::{StatusCode, header::CONTENT_TYPE};
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 use isthmus_proxy::{ApplicationMetrics, Config};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr};
 
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -14,7 +14,7 @@ use axum::{
     http::{HeaderMap, Uri},
     routing::get,
 };
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 use opentelemetry_proto::tonic::{
     logs::v1::LogsData,
     trace::v1::{Span, TracesData},

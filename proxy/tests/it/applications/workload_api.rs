@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::StreamExt;
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 use isthmus_runtime::{identity::Leaf, tls};
 use isthmus_wire::workload::{X509BundlesRequest, spiffe_workload_api_client::SpiffeWorkloadApiClient};
 use spiffe::{WorkloadApiClient, X509Svid};

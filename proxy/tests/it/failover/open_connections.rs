@@ -1,6 +1,6 @@
 //! Sidecars close the open connections that the rules of control name, and keep new connections at a pinned cluster.
 
-use isthmus_core::{failover::tiers::PINNED_TIER, model::ConnectionRules};
+use isthmus_mesh::{failover::tiers::PINNED_TIER, model::ConnectionRules};
 
 use super::*;
 

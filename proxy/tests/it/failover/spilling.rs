@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use isthmus_core::model::FailoverTier;
+use isthmus_mesh::model::FailoverTier;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use isthmus_core::service_address;
+use isthmus_mesh::service_address;
 use isthmus_wire::tunnel::path_update::State;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

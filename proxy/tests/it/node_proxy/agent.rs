@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         CapturedPorts, NodePod, Resource,
         node_pod::{AmbientPod, Mode},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{HttpMatch, HttpRoute, Resource, SourceMatch, node_pod::Mode, proxy::Proxy};
+use isthmus_mesh::model::{HttpMatch, HttpRoute, Resource, SourceMatch, node_pod::Mode, proxy::Proxy};
 
 use super::{DETAILS, Mesh};
 use crate::support::{PORT, eventually};

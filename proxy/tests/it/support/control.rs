@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use isthmus_core::{model::Resource, request::rate_limit::Buckets};
+use isthmus_mesh::{model::Resource, request::rate_limit::Buckets};
 use isthmus_runtime::rate_limits;
 use isthmus_wire::feed::{
     FeedRequest, FeedResponse, Registration, Report, Resource as WireResource, ServiceLoadReport, TokenGrant,

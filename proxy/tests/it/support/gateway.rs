@@ -192,7 +192,7 @@ impl Shared {
         };
         let mut endpoints: Vec<_> = endpoints.iter().copied().filter(|(id, _)| serves(id)).collect();
         if header.affinity != 0 {
-            endpoints.sort_by_key(|(id, _)| std::cmp::Reverse(isthmus_core::hash::rendezvous(header.affinity, id)));
+            endpoints.sort_by_key(|(id, _)| std::cmp::Reverse(isthmus_mesh::hash::rendezvous(header.affinity, id)));
         }
         let preferred = endpoints.iter().find(|(id, _)| !header.avoid.iter().any(|avoided| avoided == id));
         preferred.or(endpoints.first()).copied()

@@ -6,12 +6,12 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use isthmus_core::{
+use isthmus_localmesh::address_plan::{ClusterAddresses, NetworkMode};
+use isthmus_mesh::{
     model::{Endpoint, Endpoints, Resource, without_secrets},
     service_address,
     statement::{Port, Protocol},
 };
-use isthmus_localmesh::address_plan::{ClusterAddresses, NetworkMode};
 use tokio::net::TcpStream;
 
 use super::{Cluster, Sidecar, details, endpoint, eventually, gateway::Gateway, group, resources};

@@ -12,7 +12,7 @@ use isthmus_config::{
     compile::{self, Compiled, Finding, Inputs, LocalCluster, RemoteInput, Workload},
     resource::parse_documents,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ClusterHealth, Endpoint, Failover, Resource, ingress::TARGET_PORTS},
     ports::EXPLICIT_PROXY,
     service_address,

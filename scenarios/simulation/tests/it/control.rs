@@ -17,8 +17,8 @@ use isthmus_control::{
     objects::{self, SourceSnapshot},
     reconciler::{Handle, Input, LocalSettings, Outputs, QUEUE_CAPACITY, Reconciler, StateFiles},
 };
-use isthmus_core::{name::SpiffeId, statement::GatewayAddresses};
 use isthmus_kubernetes::leader::LeaderStatus;
+use isthmus_mesh::{name::SpiffeId, statement::GatewayAddresses};
 use isthmus_runtime::{
     disk::StateFile, drain::Drain, grpc, identity::Identity, readiness::Readiness, tls::AllowedPeers,
 };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use isthmus_core::{name::ClusterName, statement::Content};
+use isthmus_mesh::{name::ClusterName, statement::Content};
 use isthmus_wire::federation::SignedStatement;
 
 use crate::{

@@ -49,7 +49,7 @@ impl Network {
             let Ok(udp) = UdpSocket::bind(gateway) else { continue };
             // No other run has this port, so no other run has this address, not even while the member is down.
             let [high, low] = gateway.port().to_be_bytes();
-            let member = SocketAddr::from(([127, 249, high, low], isthmus_core::ports::FEDERATION));
+            let member = SocketAddr::from(([127, 249, high, low], isthmus_mesh::ports::FEDERATION));
             self.gateways.push(Gateway { listener, _udp: udp, member });
             return Addresses { gateway, member };
         }

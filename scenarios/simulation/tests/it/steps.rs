@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use isthmus_control::api::{CancelRequest, StartRequest};
-use isthmus_core::statement::operation::Action;
+use isthmus_mesh::statement::operation::Action;
 
 use crate::{
     authority::Authority,

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, net::SocketAddr};
 
 use anyhow::{Result, ensure};
 use isthmus_client::admin;
-use isthmus_core::{
+use isthmus_localmesh::plan::{ClusterPlan, WorkloadPlan};
+use isthmus_mesh::{
     model::cluster_proxy::{NAME_LABEL, NAMESPACE_LABEL, POD_ANNOTATION, SERVICE_ACCOUNT},
     name::SYSTEM_NAMESPACE,
 };
-use isthmus_localmesh::plan::{ClusterPlan, WorkloadPlan};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncWriteExt, BufReader},

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use anyhow::{Result, ensure};
 use isthmus_client::admin;
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 
 use super::{
     PODS, TIMEOUT,

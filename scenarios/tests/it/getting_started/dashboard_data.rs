@@ -47,7 +47,7 @@ pub async fn another_cluster_shows_calls_faults_refusals_and_tokens(mesh: &Runni
 
 /// Returns the first row with these fields from a list in an answer of eu-west.
 async fn find(mesh: &RunningMesh, route: &str, list: &str, fields: Value) -> Result<Value> {
-    let dashboard = SocketAddr::new(mesh.control("eu-west").ip(), isthmus_core::ports::DASHBOARD);
+    let dashboard = SocketAddr::new(mesh.control("eu-west").ip(), isthmus_mesh::ports::DASHBOARD);
     let answer = admin::get_json(dashboard, &format!("/api/v1/{route}")).await?;
     let rows = answer.pointer(list).and_then(Value::as_array).context("no list")?;
     let found = rows.iter().find(|row| fields.as_object().unwrap().iter().all(|(key, value)| row[key] == *value));

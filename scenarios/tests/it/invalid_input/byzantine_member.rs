@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_client::federation;
-use isthmus_core::statement::{ClusterInfo, Content, GatewayAddresses, TrustBundle};
+use isthmus_mesh::statement::{ClusterInfo, Content, GatewayAddresses, TrustBundle};
 use isthmus_runtime::{
     federation_key, grpc,
     identity::Identity,

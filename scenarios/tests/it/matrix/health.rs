@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use isthmus_core::failover::STABLE_TIME;
+use isthmus_mesh::failover::STABLE_TIME;
 use serde_json::json;
 
 use crate::{

@@ -13,7 +13,7 @@ use std::{
 };
 
 use isthmus_client::admin;
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{task::JoinHandle, time::Instant};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::failover::{PATH_TIMEOUT, TICK};
+use isthmus_mesh::failover::{PATH_TIMEOUT, TICK};
 use tokio::time::Instant;
 
 use crate::{

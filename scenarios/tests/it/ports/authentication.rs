@@ -4,7 +4,7 @@ use std::{future::poll_fn, net::SocketAddr, process::Command};
 
 use bytes::Bytes;
 use http_body_util::Full;
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use isthmus_runtime::{
     grpc,
     tls::{self, AllowedPeers},

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, process::Output};
 
 use anyhow::ensure;
 use isthmus_client::admin;
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::{TIMEOUT, objects::canary};

@@ -14,7 +14,6 @@ use isthmus_access::{
 };
 use isthmus_client::admin;
 use isthmus_config::search;
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_inject::{
     names::{CAPTURE_CONTAINER, INJECTED_LABEL, WAIT_CONTAINER},
     status::proxy_container,
@@ -23,6 +22,7 @@ use isthmus_kubernetes::kubectl::{
     dynamic::DynamicClient,
     reference::{ObjectKind, Reference},
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use super::archive::{Content, Files};

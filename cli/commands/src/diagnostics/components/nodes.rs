@@ -7,8 +7,8 @@ use std::{
 };
 
 use isthmus_access::ambient::generation::{self, has_proxy, name_of};
-use isthmus_core::name::SYSTEM_NAMESPACE;
 use isthmus_kubernetes::Client;
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use serde_json::Value;
 
 use super::{Component, NODE, NODE_PROXY, Place};

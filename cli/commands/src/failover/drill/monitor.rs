@@ -6,7 +6,7 @@ use std::{
 };
 
 use isthmus_api::{FailoverRow, RATE_WINDOW, TierClusterRow};
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{connections::OpenCount, drill},
     name::ClusterName,
 };

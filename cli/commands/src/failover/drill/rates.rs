@@ -1,7 +1,7 @@
 //! Pure: request rates of services and importing clusters, from the rows of `/api/failover`.
 
 use isthmus_api::FailoverRow;
-use isthmus_core::failover::drill::RequestCounts;
+use isthmus_mesh::failover::drill::RequestCounts;
 
 /// Requests per second.
 #[derive(Clone, Copy, Debug, Default)]

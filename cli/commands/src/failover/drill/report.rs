@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::failover::connections::OpenCount;
+use isthmus_mesh::failover::connections::OpenCount;
 use serde::Serialize;
 
 /// How a drill ended.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use isthmus_api::{StartRequest, Started};
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::table;
 
 use super::{
@@ -36,7 +36,7 @@ pub fn started(request: &StartRequest, origin_cluster: &str, started: &Started, 
         "it ends at {expires_at}; to stop it earlier press Ctrl-C, or run `isthmus cluster undrain {cluster}` \
          elsewhere\n"
     ));
-    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_core::escape::line(warning))));
+    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_mesh::escape::line(warning))));
     text
 }
 

@@ -9,7 +9,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_api::{CancelRequest, Cancelled, LOGIN_REQUIRED, OperationRow};
 use isthmus_args::ChangeArgs;
 use isthmus_client::admin::ErrorResponse;
-use isthmus_core::{name::ServiceName, statement::operation::Action};
+use isthmus_mesh::{name::ServiceName, statement::operation::Action};
 use isthmus_output::{stdout, time_format};
 
 use super::{author, cancellation::ClusterCancellation, record_failure, refusal_error, text};

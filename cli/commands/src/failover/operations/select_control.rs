@@ -15,7 +15,7 @@ use isthmus_client::{
     admin::{ConnectError, ErrorResponse},
     federation,
 };
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use super::{author, record_failure, refusal_error};
 use crate::failover::control_planes::{ControlPlane, ControlPlanes, TIMEOUT};
@@ -123,7 +123,7 @@ pub fn check_applies_everywhere(origin_cluster: &str, started: &Started, selecto
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::statement::operation::Action;
+    use isthmus_mesh::statement::operation::Action;
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,

@@ -1,7 +1,7 @@
 //! The text that is printed after an operation was started or cancelled: where it applies, and how it ends.
 
 use isthmus_api::{StartRequest, Started};
-use isthmus_core::{
+use isthmus_mesh::{
     duration,
     name::ClusterName,
     statement::operation::{Action, DEFAULT_DURATION},
@@ -52,7 +52,7 @@ pub fn started(summary: &StartSummary<'_>) -> String {
     text.push_str(&line("expires", &format!("in {duration}, at {expires_at}")));
     text.push_str(&line("cancel", &cancel_command_for(&request.action)));
     text.push_str(&line("watch", "isthmus failover status"));
-    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_core::escape::line(warning))));
+    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_mesh::escape::line(warning))));
     text
 }
 

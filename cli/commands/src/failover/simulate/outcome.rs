@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_api::{Scenario, ServiceForecast};
-use isthmus_core::{
+use isthmus_mesh::{
     failover::{
         call_chains,
         service_forecast::{self, ImporterForecast, ServiceLoad},
@@ -229,7 +229,7 @@ fn cluster_load(cluster: ClusterName, loads: &BTreeMap<&str, ServiceLoad>) -> Cl
 
 #[cfg(test)]
 pub mod tests {
-    use isthmus_core::failover::{load_forecast::ForecastTarget, service_forecast::Caller};
+    use isthmus_mesh::failover::{load_forecast::ForecastTarget, service_forecast::Caller};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{failover::service_forecast::ImporterForecast, name::ClusterName};
+use isthmus_mesh::{failover::service_forecast::ImporterForecast, name::ClusterName};
 use isthmus_output::table;
 
 use super::outcome::{ClusterLoad, ExcludedClients, MIN_RATE, Outcome, Overload, UnservedService};

@@ -9,7 +9,7 @@ fn it_stays_in_the_mesh_namespace_under_its_own_identity_and_control_knows_of_it
     let deployment = find(&objects, "Deployment", "isthmus-cluster-proxy");
     assert_eq!(deployment.reference.namespace.as_deref(), Some("isthmus-system"));
     let pod = &deployment.document["spec"]["template"]["spec"];
-    assert_eq!(pod["serviceAccountName"], isthmus_core::model::cluster_proxy::SERVICE_ACCOUNT);
+    assert_eq!(pod["serviceAccountName"], isthmus_mesh::model::cluster_proxy::SERVICE_ACCOUNT);
     let variables = pod["containers"][0]["env"].as_array().unwrap();
     assert!(variables.contains(&json!({ "name": "ISTHMUS_CLUSTER_PROXY", "value": "true" })));
     assert!(!pod.to_string().contains("ISTHMUS_INGRESS"));

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const NAMESPACE: &str = isthmus_core::model::ingress::GatewayNames::Istio.namespace();
+const NAMESPACE: &str = isthmus_mesh::model::ingress::GatewayNames::Istio.namespace();
 
 #[test]
 fn the_gateways_move_with_all_that_they_need() {

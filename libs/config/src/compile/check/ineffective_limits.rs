@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::{BurnRate, Cap, FailoverPolicy},
     name::{ClusterName, ServiceName},
     objective::{AVAILABILITY_ANNOTATION, LATENCY_ANNOTATION},

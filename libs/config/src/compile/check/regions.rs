@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::FailoverPolicy,
     selector::{REGION_PROPERTY, SAME_AS_IMPORTER},
 };

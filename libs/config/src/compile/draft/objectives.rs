@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::objective::{ANNOTATION_PREFIX, Objective};
+use isthmus_mesh::objective::{ANNOTATION_PREFIX, Objective};
 
 use crate::compile::{
     finding::{Finding, Kind},

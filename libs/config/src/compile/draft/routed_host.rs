@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::HostDefinition,
     name::ServiceName,
     statement::{Port, Protocol},

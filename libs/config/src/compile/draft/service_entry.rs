@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoint, HostDefinition, Reach},
     name::{EndpointId, ServiceName},
     statement::Port,

@@ -5,7 +5,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::changed_keys,
     hash::fnv1a,
     model::{Endpoint, EndpointState, Reach},

@@ -49,7 +49,7 @@ mod versions;
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::filter::{Action, Condition, Filter, Level},
 };

@@ -1,6 +1,6 @@
 //! Limits what an EnvoyFilter outside the root namespaces may do with the process of a proxy.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::filter::{Action, Filter},
     telemetry::provider::{STDERR, STDOUT},
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         HeaderOperations, Pattern, StringMatch,
         filter::{

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::filter::{Direction, Filter};
+use isthmus_mesh::model::filter::{Direction, Filter};
 
 use crate::{
     compile::{

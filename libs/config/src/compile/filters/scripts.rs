@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::filter::{Action, Filter, RouteSource};
 use isthmus_lua::check;
+use isthmus_mesh::model::filter::{Action, Filter, RouteSource};
 use serde_json::Value;
 
 use super::envoy_filter::header_scripts;

@@ -1,6 +1,6 @@
 //! Reports the servers of Gateways on which `tls_params` have no effect, or leave no version of TLS.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         filter::{Action, Filter, TlsOptions},
         ingress::{Termination, TlsVersion},

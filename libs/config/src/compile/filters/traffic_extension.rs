@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::filter::{
+use isthmus_lua::check;
+use isthmus_mesh::model::filter::{
     Action, Condition, Direction, Filter, Level, Placement, Property, Script, ScriptLimits,
 };
-use isthmus_lua::check;
 
 use crate::{
     compile::{

@@ -1,6 +1,6 @@
 //! Resolves the backends of routes.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::WeightedDestination,
     name::{HostScope, ServiceName},
 };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ClientTls, ClientTlsMode, Subset, TrafficPolicy},
     name::ServiceName,
 };

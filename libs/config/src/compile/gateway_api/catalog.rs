@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{model::credential::Pem, name::SYSTEM_NAMESPACE};
+use isthmus_mesh::{model::credential::Pem, name::SYSTEM_NAMESPACE};
 
 use super::problem::Problem;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Actions, Cors, HeaderChanges, HeaderOperations, PathRewrite, Pattern, Redirect, RedirectPort, StringMatch,
     },

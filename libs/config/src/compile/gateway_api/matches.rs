@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{HttpMatch, Pattern, StringMatch, ingress};
+use isthmus_mesh::model::{HttpMatch, Pattern, StringMatch, ingress};
 
 use crate::resource::gateway_api::route::{GrpcMethod, Match, MatchType, Method, PathMatch, PathMatchType, ValueMatch};
 

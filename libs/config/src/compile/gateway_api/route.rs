@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Actions, DestinationError, DirectResponse, HttpRoute, Mirror, Retries, RetryOn, StreamRoute, StringMatch,
         WeightedDestination,

@@ -7,7 +7,7 @@ use std::{
     sync::OnceLock,
 };
 
-use isthmus_core::{name::ServiceName, persistent_map::PersistentMap};
+use isthmus_mesh::{name::ServiceName, persistent_map::PersistentMap};
 
 use crate::resource::gateway_api::{reference::ParentRef, route::RouteKind};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{
         HttpMatch, HttpRoute, StreamMatch, StreamRoute,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::ingress::{OwnGateway, OwnGateways, TARGET_PORTS};
+use isthmus_mesh::model::ingress::{OwnGateway, OwnGateways, TARGET_PORTS};
 
 use super::{
     gateway_change::{GatewayChange, ServerChange, spec_of},

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         credential::{Credential, Pem, READERS_ANNOTATION, reference},
         ingress::{OwnGateways, SHARED_NAMESPACES},

@@ -10,7 +10,7 @@ mod rules;
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         ingress::{INGRESS_ACCOUNT, Ingress, Server, ServerRoutes},

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::ingress::{OwnGateway, OwnGateways, SHARED_NAMESPACES, ServicePorts};
+use isthmus_mesh::model::ingress::{OwnGateway, OwnGateways, SHARED_NAMESPACES, ServicePorts};
 
 use super::super::{finding::Kind, shared_sources::SharedSources};
 use crate::resource::{

@@ -1,6 +1,6 @@
 //! Compiles the TLS settings of a server, and collects the credentials that they need.
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     credential::{Credential, Pem, READERS_ANNOTATION, reference},
     ingress::{CIPHER_SUITES, CURVES, ClientValidation, CredentialSource, ServerTls, Termination, TlsVersion},
 };

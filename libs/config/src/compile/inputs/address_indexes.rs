@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{name::ServiceName, service_address};
+use isthmus_mesh::{name::ServiceName, service_address};
 
 /// How long a service is gone before another one may get its index. Clients with old DNS answers would reach the other
 /// service. A day would be too long for whoever tries out many names.

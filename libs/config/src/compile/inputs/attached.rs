@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use crate::resource::{
     Body, Object,

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{name::ClusterName, statement::Consumers};
+use isthmus_mesh::{name::ClusterName, statement::Consumers};
 
 use super::located::Located;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use super::{
     located::Located,

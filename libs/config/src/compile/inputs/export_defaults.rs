@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::telemetry::MeshConfig;
+use isthmus_mesh::telemetry::MeshConfig;
 
 use super::hosts;
 use crate::resource::{Body, Files, Object, ParsedFile};

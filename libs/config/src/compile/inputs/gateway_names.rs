@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::ingress::{
         EGRESS_ACCOUNT, GatewayNames, INGRESS_ACCOUNT, INGRESS_NAMES_VALUE, ISTIO_NAMES_VALUE, OwnGateway, OwnGateways,
     },

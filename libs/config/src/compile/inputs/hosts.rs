@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HostDefinition, ingress::SHARED_NAMESPACES},
     name::ServiceName,
 };

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::{changed_keys, changed_positions},
     model::HostDefinition,
     name::ServiceName,

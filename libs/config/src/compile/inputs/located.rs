@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::changed_keys::is_same;
+use isthmus_mesh::changed_keys::is_same;
 
 use crate::{
     compile::finding::{Finding, Kind},

@@ -1,6 +1,6 @@
 //! Finds the mesh configuration among the local objects.
 
-use isthmus_core::telemetry::MeshConfig;
+use isthmus_mesh::telemetry::MeshConfig;
 
 use super::local_objects::LocalObjects;
 use crate::{

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::changed_keys::changed_positions;
+use isthmus_mesh::changed_keys::changed_positions;
 
 use crate::{
     compile::finding::{Finding, Kind},

@@ -4,7 +4,7 @@
 //! A connection whose protocol is detected waits for the client's first bytes. Where the server speaks first, that is a delay
 //! for every connection, so those protocols are recognised without a declaration.
 
-use isthmus_core::statement::Protocol;
+use isthmus_mesh::statement::Protocol;
 
 use crate::resource::{istio::service_entry::EntryPort, kubernetes::ServicePort};
 

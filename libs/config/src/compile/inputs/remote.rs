@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     changed_keys::{changed_keys, is_same},
     failover::tiers,
     name::{ClusterName, ServiceName, TrustDomain},

@@ -4,7 +4,7 @@
 //! `istio-system`, are root namespaces, so that no mesh-wide object loses its effect in a migration. The two count as one
 //! namespace. Where age or name would decide between two objects, the object in `isthmus-system` comes first.
 
-use isthmus_core::{name::SYSTEM_NAMESPACE, telemetry::MeshConfig};
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, telemetry::MeshConfig};
 
 /// The root namespaces unless one is configured, in the order of their precedence.
 pub(crate) const DEFAULT_ROOTS: [&str; 2] = [SYSTEM_NAMESPACE, "istio-system"];

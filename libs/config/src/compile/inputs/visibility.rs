@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::ingress::{OwnGateways, SHARED_NAMESPACES},
     name::{SYSTEM_NAMESPACE, ServiceName},
 };

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::{changed_keys::is_same, name::EndpointId, persistent_map::PersistentMap};
+use isthmus_mesh::{changed_keys::is_same, name::EndpointId, persistent_map::PersistentMap};
 
 use super::Workload;
 

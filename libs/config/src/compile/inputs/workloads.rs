@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::fnv1a,
     model::{Endpoint, EndpointState, Reach},
     name::EndpointId,

@@ -1,6 +1,6 @@
 //! Reports selectors that look for one of the mesh's own gateways in the namespace of its other names.
 
-use isthmus_core::model::ingress::OwnGateway;
+use isthmus_mesh::model::ingress::OwnGateway;
 
 use crate::{
     compile::{

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Actions, DirectResponse, HttpMatch, HttpRoute, StreamMatch, StreamRoute, WeightedDestination},
     name::ServiceName,
 };

@@ -10,7 +10,7 @@ mod unsupported;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Subset, TrafficPolicy, WorkloadRules},
     name::ServiceName,
 };

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::tiers::{self, TierList},
     model::{ClusterHealth, Endpoints, Failover, RemoteCluster, TrafficPolicy},
     name::{ClusterName, Locality},

@@ -1,6 +1,6 @@
 //! Routes with the places where they were written, before their destinations are checked.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpRoute, StreamRoute, WeightedDestination},
     name::ServiceName,
 };

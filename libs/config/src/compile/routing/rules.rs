@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{AddedPort, Subset, TrafficPolicy};
+use isthmus_mesh::model::{AddedPort, Subset, TrafficPolicy};
 
 use super::route_list::Routes;
 use crate::compile::finding::Finding;

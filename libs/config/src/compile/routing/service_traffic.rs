@@ -1,7 +1,7 @@
 //! `internalTrafficPolicy` and `sessionAffinity` of a Service. A sidecar picks the endpoint in place of kube-proxy, so the
 //! fields become a part of every traffic policy of the service.
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::ServiceProperties,
     model::{Algorithm, LoadBalancer},
 };

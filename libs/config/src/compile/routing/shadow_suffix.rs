@@ -1,6 +1,6 @@
 //! Whether the copies for the mirrors of VirtualServices get `-shadow` behind their host.
 
-use isthmus_core::model::HttpRoute;
+use isthmus_mesh::model::HttpRoute;
 
 use crate::compile::{
     Inputs,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::ServiceProperties,
     model::{LocalityOrder, LocalitySetting},
     name::ServiceName,

@@ -4,7 +4,7 @@ mod actions;
 pub(crate) mod delegate;
 pub(crate) mod matching;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpRoute, Mirror, StreamRoute, WeightedDestination, is_default},
     name::{HostScope, ServiceName},
     request::headers,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         HostDefinition, HttpRoute, Resource,
         ingress::{Ingress, ServerRoutes},

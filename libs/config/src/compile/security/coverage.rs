@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     ingress::{INGRESS_NAMES_VALUE, IngressNamespace, OwnGateways, SHARED_NAMESPACES},
     security::Target,
 };

@@ -1,6 +1,6 @@
 //! Joins the policies of the root namespaces with those that other namespaces have for the shared ingress.
 
-use isthmus_core::model::security::{Security, Settings, Targeted, authorization::AuthorizationPolicy};
+use isthmus_mesh::model::security::{Security, Settings, Targeted, authorization::AuthorizationPolicy};
 
 use super::targets::{Resolved, shared_ingress};
 use crate::compile::finding::{Finding, Kind};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::security::{MtlsMode, PeerPolicy};
+use isthmus_mesh::model::security::{MtlsMode, PeerPolicy};
 
 use crate::{
     compile::{

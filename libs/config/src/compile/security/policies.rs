@@ -1,6 +1,6 @@
 //! Compiles the policies of a namespace or of the mesh. One that cannot be enforced as written denies what it selects.
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::security::{Security, Settings, Target, Targeted, authorization::AuthorizationPolicy},
 };

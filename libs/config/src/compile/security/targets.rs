@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ingress::INGRESS_ACCOUNT,
         security::{Target, waypoint::has_reserved_label},

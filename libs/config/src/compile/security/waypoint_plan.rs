@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::{
         ingress::{INGRESS_ACCOUNT, OwnGateways},

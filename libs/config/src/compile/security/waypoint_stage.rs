@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     jwt::JwtRule,
     model::security::{

@@ -1,7 +1,7 @@
 //! ExternalName Services that name another service of the mesh. Routes for the alias apply to its callers, but its
 //! endpoints, subsets and traffic policy are those of the service that it names.
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use super::{
     compiled_service::{CompiledService, Services},

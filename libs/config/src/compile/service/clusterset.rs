@@ -1,6 +1,6 @@
 //! Everything that exports add to one service: the local export, the import, their resources and their statements.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Endpoints, Resource, cluster_proxy::ServedEndpoints},
     name::ServiceName,
     statement::{Content, Port},

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ExternalService, HostDefinition, Resource, Service},
     name::{ClusterName, ServiceName},
     split::Split,

@@ -1,6 +1,6 @@
 //! Checks the destinations of routes against the compiled services.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{DestinationError, HttpRoute, StreamRoute, Subset, WeightedDestination, missing_labels},
     name::ServiceName,
 };

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::{Endpoint, EndpointState, Endpoints};
+use isthmus_mesh::model::{Endpoint, EndpointState, Endpoints};
 
 use crate::compile::draft::Draft;
 

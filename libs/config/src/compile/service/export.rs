@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{ExportDetails, ExportedPod, IpFamily, MAX_PODS, PortProtocol, ServicePort, ServiceProperties},
     model::{Endpoint, EndpointState, Reach, UdpTarget, UdpTargets},
     name::{EndpointId, Hostname, ServiceName},

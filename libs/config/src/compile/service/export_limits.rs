@@ -8,7 +8,7 @@ use std::{
     net::IpAddr,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{ExportedPod, IpFamily, MAX_EXPORTED_METADATA, PortProtocol, ServiceProperties},
 };

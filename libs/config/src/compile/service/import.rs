@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{
         ExportDetails, ExportedPod, IpFamily, MAX_PODS, PodName, PortProtocol, ServicePort,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{WeightedDestination, missing_labels},
     name::ServiceName,
     rollout::Tool,

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     selector::SAME_AS_IMPORTER,
 };

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     persistent_map::PersistentMap,
     rollout::{InvalidPlan, Observation, Plan, Status, VERSION_LABEL, WAVES_ANNOTATION},

@@ -8,7 +8,7 @@ use std::{
     net::IpAddr,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::{Endpoint, EndpointState, Reach},
     request::priority::locality::NODE_LABEL,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use crate::compile::{inputs::workload_changes::Changed, service::compiled_service::CompiledService};
 

@@ -1,6 +1,6 @@
 //! Compiles the `ingress` of a Sidecar, with the Secrets that it names.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{InboundListener, Resource},
     statement::Protocol,
 };

@@ -1,6 +1,6 @@
 //! Finds the route of a port whose weights other clusters follow.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpMatch, Routing, StreamMatch, StringMatch, WeightedDestination},
     name::ServiceName,
     statement::{Port, Protocol},

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use isthmus_core::telemetry::spec::{TelemetrySpec, WorkloadSelector};
+use isthmus_mesh::telemetry::spec::{TelemetrySpec, WorkloadSelector};
 
 use crate::{
     compile::{

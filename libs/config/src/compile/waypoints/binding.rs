@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{mcs::PortProtocol, name::ServiceName};
+use isthmus_mesh::{mcs::PortProtocol, name::ServiceName};
 
 use super::waypoint::{Attached, Subject, Waypoint};
 use crate::{

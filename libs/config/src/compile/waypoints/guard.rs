@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{DestinationError, HostPolicies, HttpRoute, StreamRoute, WeightedDestination},
     name::ServiceName,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::selector::LabelSelector;
+use isthmus_mesh::selector::LabelSelector;
 use serde::Deserialize;
 
 use super::{

@@ -206,10 +206,10 @@ impl BackendRef {
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Timeouts {
     /// For the request with all attempts.
-    #[serde(deserialize_with = "isthmus_core::duration::optional")]
+    #[serde(deserialize_with = "isthmus_mesh::duration::optional")]
     pub request: Option<Duration>,
     /// For each attempt.
-    #[serde(deserialize_with = "isthmus_core::duration::optional")]
+    #[serde(deserialize_with = "isthmus_mesh::duration::optional")]
     pub backend_request: Option<Duration>,
 }
 
@@ -222,7 +222,7 @@ pub struct Retry {
     /// The most attempts after the first.
     pub attempts: Option<u32>,
     /// The base of the delay between attempts.
-    #[serde(deserialize_with = "isthmus_core::duration::optional")]
+    #[serde(deserialize_with = "isthmus_mesh::duration::optional")]
     pub backoff: Option<Duration>,
 }
 

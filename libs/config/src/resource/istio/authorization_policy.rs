@@ -3,7 +3,7 @@
 mod unmatchable;
 mod validation;
 
-use isthmus_core::policy_attribute::Attribute;
+use isthmus_mesh::policy_attribute::Attribute;
 use serde::Deserialize;
 
 use super::policy_target::{TargetRef, WorkloadSelector};

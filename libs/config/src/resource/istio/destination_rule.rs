@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     duration,
     model::{ClientTlsMode, ProxyProtocol as ProxyProtocolVersion},
 };

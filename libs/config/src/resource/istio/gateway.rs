@@ -4,7 +4,7 @@ mod tls;
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use isthmus_core::ports;
+use isthmus_mesh::ports;
 use serde::Deserialize;
 
 pub use self::tls::{CertificateFiles, ServerTlsSettings, TlsMode, TlsProtocol};

@@ -1,6 +1,6 @@
 //! How the kinds of `security.istio.io` say which workloads they are for.
 
-pub use isthmus_core::telemetry::spec::WorkloadSelector;
+pub use isthmus_mesh::telemetry::spec::WorkloadSelector;
 use serde::Deserialize;
 
 use crate::resource::gateway_api::GROUP as GATEWAY_API;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     header_name,
     jwt::{ClaimHeader, JwtRule, KeySource, TokenLocation, Url, is_local_everywhere, parse_key_set},
     telemetry::spec::WorkloadSelector,

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::{duration, model::filter::ScriptLimits};
 use isthmus_lua::limits::MAX_TIME;
+use isthmus_mesh::{duration, model::filter::ScriptLimits};
 
 pub(crate) const TIME_ANNOTATION: &str = "isthmus.dev/scriptTimeLimit";
 pub(crate) const BODY_ANNOTATION: &str = "isthmus.dev/scriptBodyLimit";

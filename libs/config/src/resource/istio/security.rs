@@ -55,7 +55,7 @@ impl SecuritySpec {
     #[must_use]
     pub fn validation_errors(&self, namespace: &str) -> Vec<(String, String)> {
         let mut errors = self.selection().validation_errors(namespace);
-        if let Err(error) = isthmus_core::name::ServiceName::new(namespace, "any") {
+        if let Err(error) = isthmus_mesh::name::ServiceName::new(namespace, "any") {
             errors.push(("metadata.namespace".into(), error.to_string()));
         }
         errors.extend(match self {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
-use isthmus_core::{
+use isthmus_mesh::{
     name::{InvalidName, ServiceName},
     request::external_hosts::is_automatic,
 };
@@ -82,7 +82,7 @@ pub enum Location {
     MeshInternal,
 }
 
-/// How a proxy finds the addresses of endpoints. [`Reach`](isthmus_core::model::Reach) has the details.
+/// How a proxy finds the addresses of endpoints. [`Reach`](isthmus_mesh::model::Reach) has the details.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Resolution {

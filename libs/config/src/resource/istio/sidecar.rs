@@ -3,8 +3,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-pub use isthmus_core::outbound_policy::OutboundMode;
-use isthmus_core::{
+pub use isthmus_mesh::outbound_policy::OutboundMode;
+use isthmus_mesh::{
     name::{EndpointId, ServiceName},
     ports,
 };

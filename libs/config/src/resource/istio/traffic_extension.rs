@@ -1,6 +1,6 @@
 //! The kind TrafficExtension, with a Lua script. One with a Wasm module is invalid.
 
-use isthmus_core::model::filter::ExtensionPhase;
+use isthmus_mesh::model::filter::ExtensionPhase;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use isthmus_core::name::EndpointId;
+use isthmus_mesh::name::EndpointId;
 use serde::Deserialize;
 
 /// The label by which an entry says whether it has a sidecar: `istio` or `disabled`.

@@ -2,7 +2,7 @@
 //!
 //! What cannot be read selects more services and allows fewer clusters, never the other way round.
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover_policy::{Constraints, FailoverPolicy, ServiceSelector},
     name::ServiceName,
     selector::LabelSelector,

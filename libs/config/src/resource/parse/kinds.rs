@@ -1,6 +1,6 @@
 //! The kinds that the mesh reads. All versions of an API group are read alike.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::cluster_proxy::{NAME_LABEL, NAMESPACE_LABEL, POD_ANNOTATION},
     name::{InvalidName, SYSTEM_NAMESPACE, ServiceName},
     telemetry::mesh_config::OperatorSpec,

@@ -1,6 +1,6 @@
 //! Measures the [`Cost`] of a document before the expensive work on it begins, and adds up the costs of a file.
 
-use isthmus_core::{name::ServiceName, re2::Pattern};
+use isthmus_mesh::{name::ServiceName, re2::Pattern};
 
 use super::{node::Node, spelling::is_snake_case_of};
 use crate::resource::{

@@ -1,7 +1,7 @@
 //! The labels and annotations of Isthmus, and their near misses: a key that is almost right, or that is on an object
 //! where nothing reads it.
 
-use isthmus_core::{
+use isthmus_mesh::{
     interception::CALL_FROM_POD_ADDRESS,
     model::credential::READERS_ANNOTATION,
     objective::{self, AVAILABILITY_ANNOTATION, LATENCY_ANNOTATION},

@@ -1,6 +1,6 @@
 //! From the bytes of a file to the text of each YAML document.
 
-use isthmus_core::changed_text::common_ends;
+use isthmus_mesh::changed_text::common_ends;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 

@@ -7,7 +7,7 @@ use isthmus_config::{
     explain::{Call, Explanation, ProxyView, check_destinations, explain, policies},
     resource::istio::authorization_policy::AuthorizationPolicySpec,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Mesh, Resource, proxy::Proxy},
     request::claims::Claims,
 };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::{
+use isthmus_mesh::{
     failover::operators,
     model::Resource,
     name::{ClusterName, Locality},

@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::{Compiled, finding::Kind},
     resource::parse_documents,
 };
-use isthmus_core::model::{Algorithm, Service, TrafficPolicy};
+use isthmus_mesh::model::{Algorithm, Service, TrafficPolicy};
 
 use crate::compile::support::{Cluster, DETAILS, finding_fields, service};
 

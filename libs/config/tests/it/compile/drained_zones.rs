@@ -1,7 +1,7 @@
 //! The endpoints that the drain of a zone takes out of use, and those that it spares.
 
 use isthmus_config::compile::Compilation;
-use isthmus_core::{model::Resource, statement::Content};
+use isthmus_mesh::{model::Resource, statement::Content};
 
 use super::support::{Cluster, DETAILS, ROUTES};
 

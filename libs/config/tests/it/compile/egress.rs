@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::{Compilation, Compiled, SidecarState, Workload, finding::Kind},
     resource::parse_documents,
 };
-use isthmus_core::model::{Endpoint, HostDefinition, Resource, SidecarScope, Sidecars};
+use isthmus_mesh::model::{Endpoint, HostDefinition, Resource, SidecarScope, Sidecars};
 use proptest::prelude::*;
 
 use crate::compile::support::{Cluster, DETAILS, finding_fields, remote_usable, workload};

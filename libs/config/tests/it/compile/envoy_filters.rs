@@ -9,7 +9,7 @@ use isthmus_config::{
     compile::{Compiled, finding::Kind},
     resource::{policy_documents, recover_policies},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         filter::{Action, Coding, ConnectionSettings, Direction, Filter, Filters, ProxyHeader},

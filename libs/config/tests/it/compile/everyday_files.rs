@@ -5,7 +5,7 @@ use isthmus_config::{
     explain::{Explanation, explain},
     resource::decode,
 };
-use isthmus_core::model::{Service, TrafficPolicy};
+use isthmus_mesh::model::{Service, TrafficPolicy};
 
 use crate::compile::{
     analysis::{APPLICATION, analyzed, heads},

@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::Compiled,
     explain::{Call, Explanation, ProxyView, explain, tables},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         ingress::{INGRESS_ACCOUNT, TARGET_PORTS, own_labels},
         proxy::Proxy,

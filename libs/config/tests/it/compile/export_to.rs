@@ -1,7 +1,7 @@
 //! The annotation `networking.istio.io/exportTo` hides a Service from the proxies of other namespaces.
 
 use isthmus_config::compile::{Compilation, Compiled, finding::Kind};
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 
 use crate::compile::support::{Cluster, finding_fields, with_details, yaml};
 

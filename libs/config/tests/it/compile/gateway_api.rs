@@ -7,7 +7,7 @@ use isthmus_config::{
     },
     resource::parse_documents,
 };
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     HttpRoute, Resource,
     ingress::{ServerRoutes, ServerTls},
 };

@@ -1,7 +1,7 @@
 //! The mesh's own gateways under their own names and under Istio's, and the ports that their Services give them.
 
 use isthmus_config::compile::{Compilation, Compiled, finding::Kind};
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     ingress::{INGRESS_ACCOUNT, ISTIO_NAMES_VALUE, own_labels},
 };

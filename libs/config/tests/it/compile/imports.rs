@@ -10,7 +10,7 @@ mod udp;
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use isthmus_config::compile::{Compiled, PodDetails, ServiceImport, Workload, finding::Kind};
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::merge::ConflictKind,
     model::{Import, Resource},
     name::ServiceName,

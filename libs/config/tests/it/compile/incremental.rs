@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_config::compile::{Compilation, Compiled, PodDetails, SidecarState, Workload};
-use isthmus_core::{
+use isthmus_mesh::{
     model::EndpointState,
     name::{Locality, ServiceName},
 };

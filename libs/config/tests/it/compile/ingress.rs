@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::{Compiled, finding::Kind},
     resource::parse_documents,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         ingress::{Api, INGRESS_ACCOUNT, Ingress, own_labels},

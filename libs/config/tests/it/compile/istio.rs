@@ -1,7 +1,7 @@
 //! The resources by which proxies reach the pods of an Istio that runs beside the mesh.
 
 use isthmus_config::compile::{Compilation, Compiled, PodDetails, SidecarState, Workload};
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     CapturedPorts, EndpointState, Resource,
     istio::{Installation, Membership, Proxy},
 };

@@ -1,7 +1,7 @@
 //! Kubernetes' Ingresses, from YAML to the routes of the mesh's ingress.
 
 use isthmus_config::compile::{Compiled, finding::Kind};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{HttpRoute, Resource},
     request::ingress::listeners,
 };

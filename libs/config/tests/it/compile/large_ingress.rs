@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_config::compile::{Compilation, Resources};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         ingress::{Ingress, IngressRoutes},

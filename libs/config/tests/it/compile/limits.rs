@@ -10,7 +10,7 @@ use isthmus_config::{
         policy_documents, recover_policies,
     },
 };
-use isthmus_core::model::{Resource, Service};
+use isthmus_mesh::model::{Resource, Service};
 
 use super::support::{Cluster, DETAILS, finding_fields, service};
 

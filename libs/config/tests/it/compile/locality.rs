@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_config::compile::Compiled;
-use isthmus_core::{
+use isthmus_mesh::{
     failover::tiers::Tier,
     model::{EndpointState, Failover, FailoverCluster, FailoverTier, Resource},
     name::Locality,

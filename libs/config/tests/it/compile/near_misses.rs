@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::finding::Kind,
     resource::{Body, recover_policies},
 };
-use isthmus_core::failover_policy::Constraints;
+use isthmus_mesh::failover_policy::Constraints;
 
 use crate::compile::{
     analysis::analyzed,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_config::{compile::Compiled, resource::supported_kinds};
-use isthmus_core::model::{ALL_CALLERS, Resource};
+use isthmus_mesh::model::{ALL_CALLERS, Resource};
 
 use crate::compile::support::{Cluster, DETAILS, workload, yaml};
 

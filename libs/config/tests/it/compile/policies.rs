@@ -1,7 +1,7 @@
 //! The policy that applies to a service, and findings for those that do not.
 
 use isthmus_config::{compile::finding::Kind, resource::parse_documents};
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use crate::compile::support::{Cluster, DETAILS, POLICY, finding_fields};
 

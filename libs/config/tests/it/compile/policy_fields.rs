@@ -1,13 +1,13 @@
 //! What each field of a policy matches, from its YAML.
 
-#[path = "../../../../core/src/request/authorization/test_call.rs"]
+#[path = "../../../../mesh/src/request/authorization/test_call.rs"]
 mod test_call;
 
 use isthmus_config::{
     compile::security::authorization::policy,
     resource::{Metadata, istio::authorization_policy::AuthorizationPolicySpec},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::security::authorization::AuthorizationPolicy,
     request::{
         authorization::*,

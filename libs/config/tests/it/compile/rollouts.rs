@@ -1,7 +1,7 @@
 //! The objects that Flagger and Argo Rollouts write: their routes, the split that the cluster publishes, and the waves.
 
 use isthmus_config::compile::{Compilation, Compiled, MAX_GROUPS, Workload, finding::Kind};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{EndpointState, Resource, WeightedDestination},
     name::ServiceName,
     split::Split,

@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::{Compiled, finding::Kind, root_changes},
     resource::parse_documents,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Resource, Sidecars},
     telemetry::MeshConfig,
 };
@@ -105,7 +105,7 @@ fn a_rule_for_a_host_comes_before_a_wildcard_of_the_other_root_namespace() {
         object("DestinationRule isthmus-system/a", "host: '*', trafficPolicy: {loadBalancer: {simple: RANDOM}}"),
         object("DestinationRule istio-system/a", "host: api.partner.test, trafficPolicy: {tls: {mode: SIMPLE}}"),
     ]);
-    let api = isthmus_core::name::ServiceName::of_host("api.partner.test").unwrap();
+    let api = isthmus_mesh::name::ServiceName::of_host("api.partner.test").unwrap();
     assert!(compiled.service_for("shop", &api).unwrap().policy.tls.is_some());
     assert_eq!(finding_fields(&compiled), []);
 }

@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::{Compilation, Compiled, finding::Kind},
     explain::explain,
 };
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 
 use crate::compile::{
     explain::{get, sidecar},

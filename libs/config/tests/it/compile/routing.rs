@@ -1,7 +1,7 @@
 //! Which callers the VirtualServices and DestinationRules of a namespace are for.
 
 use isthmus_config::compile::{Compiled, finding::Kind};
-use isthmus_core::model::{CallerRouting, Resource};
+use isthmus_mesh::model::{CallerRouting, Resource};
 
 use crate::compile::support::{Cluster, DETAILS, finding_fields, service};
 

@@ -6,7 +6,7 @@ use isthmus_config::{
     compile::{Compilation, Compiled, PodDetails, finding::Kind},
     resource::{parse_documents, recover_policies},
 };
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     filter::{Action, Filter, Filters, ScriptLimits},
     legacy::SplitFilters,

@@ -3,7 +3,7 @@
 mod invalid;
 
 use isthmus_config::compile::{Compilation, Compiled, SidecarState, finding::Kind};
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     security::{Applied, MtlsMode},
 };
@@ -199,7 +199,7 @@ fn settings_reach_proxies_with_the_policies_and_not_in_resources_that_older_ones
 fn the_http_proxy_for_keys_travels_with_the_policies_and_no_dump_has_its_password() {
     let compiled = compiled(&[&mesh_config("jwksProxy: {httpsProxy: 'http://ann:hidden@proxy.test', noProxy: .test}")]);
     assert_eq!(applied(&compiled, "shop app=a").settings().jwks_proxy.as_ref().unwrap().no_proxy, ".test");
-    let dump = isthmus_core::model::without_secrets(serde_json::json!(Vec::from_iter(compiled.resources.values())));
+    let dump = isthmus_mesh::model::without_secrets(serde_json::json!(Vec::from_iter(compiled.resources.values())));
     assert!(!format!("{compiled:?} {dump}").contains("hidden"));
 }
 

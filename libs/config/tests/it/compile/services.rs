@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_config::compile::{Compiled, finding::Kind};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{EndpointState, Resource},
     name::ServiceName,
     statement::Content,
@@ -90,7 +90,7 @@ endpoints:
 ports: [{name: http, port: 8080, protocol: TCP}]
 ";
 
-fn local(compiled: &Compiled) -> &[isthmus_core::model::Endpoint] {
+fn local(compiled: &Compiled) -> &[isthmus_mesh::model::Endpoint] {
     match compiled.resources.get("endpoints/bookinfo/details").map(AsRef::as_ref) {
         Some(Resource::Endpoints(endpoints)) => &endpoints.local,
         other => panic!("{other:?}"),

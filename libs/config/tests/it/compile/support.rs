@@ -9,7 +9,7 @@ use isthmus_config::{
     },
     resource::{Object, parse_changed_documents, supported_kinds},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{ClusterHealth, EndpointState, Resource, Service},
     name::{ClusterName, Locality, ServiceName},
     statement::GatewayAddresses,

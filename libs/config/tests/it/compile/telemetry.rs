@@ -1,7 +1,7 @@
 //! Telemetry objects: inheritance, and what is reported about them.
 
 use isthmus_config::{compile::finding::Kind, resource::parse_documents};
-use isthmus_core::{
+use isthmus_mesh::{
     model::Resource,
     telemetry::{
         effective::{Effective, Levels, LogOutput},

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_config::compile::{Compilation, Compiled};
-use isthmus_core::{model::Resource, statement::Content};
+use isthmus_mesh::{model::Resource, statement::Content};
 
 use crate::compile::support::{Cluster, DETAILS, POLICY};
 

@@ -1,7 +1,7 @@
 //! A value that Istio or the Gateway API accepts does not void its object. It has its effect, or a finding of its own.
 
 use isthmus_config::{compile::Compiled, resource::parse_documents};
-use isthmus_core::model::{HttpRoute, PathRewrite, RedirectPort, Resource};
+use isthmus_mesh::model::{HttpRoute, PathRewrite, RedirectPort, Resource};
 
 use crate::compile::support::{with_details, yaml};
 

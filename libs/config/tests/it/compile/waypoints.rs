@@ -8,7 +8,7 @@ use isthmus_config::{
     compile::Compiled,
     explain::{Call, Explanation, ProxyView, check_destinations, explain, policies},
 };
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         proxy::Proxy,

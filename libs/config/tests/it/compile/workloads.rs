@@ -1,7 +1,7 @@
 //! What the fields of a Service and the state of its pods mean for clients, and the resources of single pods.
 
 use isthmus_config::compile::{Compilation, Compiled, finding::Kind};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{Algorithm, CapturedPorts, EndpointState, HashKey, Resource, TrafficPolicy},
     name::Locality,
     request::priority::{Inputs, PriorityList, locality::NODE_LABEL},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{failover::service_forecast::Caller, name::ClusterName};
+use isthmus_mesh::{failover::service_forecast::Caller, name::ClusterName};
 
 use crate::state::{Route, State};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::{hash, model::cluster_proxy::LISTENER_PORTS};
+use isthmus_mesh::{hash, model::cluster_proxy::LISTENER_PORTS};
 
 use super::manifest::{Listeners, Port, Target};
 
@@ -72,7 +72,7 @@ impl ListenerPorts {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_core::mcs::PortProtocol;
+    use isthmus_mesh::mcs::PortProtocol;
 
     use super::*;
     use crate::service_imports::fixtures::name;

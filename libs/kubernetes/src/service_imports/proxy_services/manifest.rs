@@ -8,7 +8,7 @@ use std::{
 };
 
 use isthmus_config::compile::ServiceImport;
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, PortProtocol},
     model::cluster_proxy::{NAME_LABEL, NAMESPACE_LABEL, POD_ANNOTATION},
     name::{ClusterName, ServiceName},

@@ -11,7 +11,7 @@ use std::{
 };
 
 use isthmus_config::compile::Imports;
-use isthmus_core::{
+use isthmus_mesh::{
     model::cluster_proxy::LISTENER_PORTS,
     name::{ClusterName, ServiceName},
     persistent_map::PersistentMap,

@@ -6,7 +6,7 @@ use std::{
     pin::Pin,
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{PodName, PortProtocol, ServicePort},
     name::{ClusterName, HostScope, ServiceName},
 };

@@ -1,6 +1,6 @@
 use std::str::FromStr;
 
-use isthmus_core::mcs::PortProtocol;
+use isthmus_mesh::mcs::PortProtocol;
 
 use super::*;
 

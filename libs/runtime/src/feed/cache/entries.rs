@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use isthmus_core::hash::{fnv1a, mix};
+use isthmus_mesh::hash::{fnv1a, mix};
 use isthmus_wire::buckets;
 
 use crate::feed::Body;

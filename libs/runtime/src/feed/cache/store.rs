@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use isthmus_core::model::{Resource, legacy::SplitFilters, security::Security};
+use isthmus_mesh::model::{Resource, legacy::SplitFilters, security::Security};
 use parking_lot::Mutex;
 use serde::{
     Deserialize, Deserializer, Serialize,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use isthmus_core::model::{Resource, partial, security::Security};
+use isthmus_mesh::model::{Resource, partial, security::Security};
 use isthmus_wire::feed::{self as wire, FeedResponse};
 
 use super::{

@@ -102,7 +102,7 @@ fn failure(error: io::Error) -> BodyError {
 mod tests {
     use std::{collections::VecDeque, io::Read, task::Waker};
 
-    use isthmus_core::model::filter::Coding;
+    use isthmus_mesh::model::filter::Coding;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
-use isthmus_core::model::filter::Coding;
+use isthmus_mesh::model::filter::Coding;
 use zstd::stream::raw::CParameter;
 
 use crate::filters::chain::coding_memory::Reservation;

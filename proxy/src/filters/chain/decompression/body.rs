@@ -117,7 +117,7 @@ impl Stream for Decompressed {
 mod tests {
     use std::{collections::VecDeque, io::Read, task::Waker};
 
-    use isthmus_core::model::filter::Coding;
+    use isthmus_mesh::model::filter::Coding;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use brotli::{BrotliDecompressStream, BrotliResult, BrotliState, enc::StandardAlloc};
 use bytes::{Buf, Bytes};
 use flate2::write::MultiGzDecoder;
-use isthmus_core::model::filter::Coding;
+use isthmus_mesh::model::filter::Coding;
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer};
 
 use crate::filters::chain::coding_memory::Reservation;

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use http::{Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::{body::Frame, service::service_fn};
-use isthmus_core::interception::InterceptionMode;
+use isthmus_mesh::interception::InterceptionMode;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -113,7 +113,7 @@ async fn tcp_probes_need_only_a_connection() {
     let (listener, port) = listening().await;
     assert_eq!(probe(r#"{"tcpSocket": {"port": PORT}}"#, port).await, Ok(()));
     let (_, from) = listener.accept().await.unwrap();
-    assert_eq!(from.ip(), isthmus_core::interception::APPLICATION_SOURCE_V4);
+    assert_eq!(from.ip(), isthmus_mesh::interception::APPLICATION_SOURCE_V4);
     drop(listener);
     let reason = probe(r#"{"tcpSocket": {"port": PORT}}"#, port).await.unwrap_err();
     assert!(reason.contains(&port.to_string()) && reason.contains("refused"), "{reason}");

@@ -2,8 +2,8 @@
 
 use std::{net::SocketAddr, rc::Rc, time::Duration};
 
-use isthmus_core::{jwt::HttpProxy, model::Tunnel};
 use isthmus_http::Target;
+use isthmus_mesh::{jwt::HttpProxy, model::Tunnel};
 use tokio::time::timeout;
 
 use super::Download;

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::name::ClusterName;
+use isthmus_mesh::name::ClusterName;
 
 use super::{Attempts, Tried};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use isthmus_core::request::{response_flag::ResponseFlag, retry::Retry};
+use isthmus_mesh::request::{response_flag::ResponseFlag, retry::Retry};
 
 use super::Attempts;
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use isthmus_core::request::{
+use isthmus_mesh::request::{
     offer::Decline,
     priority::{Priority, Scope},
     response_flag::ResponseFlag,

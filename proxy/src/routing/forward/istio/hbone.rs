@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use isthmus_core::{model::istio::Account, name::SpiffeId, ports};
 use isthmus_http::{Exchange, Headers, Method, RequestHead, StatusCode, Target, Version, http2};
+use isthmus_mesh::{model::istio::Account, name::SpiffeId, ports};
 use isthmus_wire::tunnel::Metadata;
 
 use super::{Handshake, no_certificate};

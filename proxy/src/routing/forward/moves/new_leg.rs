@@ -2,8 +2,8 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use isthmus_core::{model::ConnectionPool, name::ClusterName};
 use isthmus_http::{ReadAhead, Transport};
+use isthmus_mesh::{model::ConnectionPool, name::ClusterName};
 use isthmus_wire::{
     frame::Kind,
     movable::{Move, Position, StreamKey},

@@ -7,7 +7,7 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_core::{hash::rendezvous, model::HashTableKind, request::hash_table::Member};
+use isthmus_mesh::{hash::rendezvous, model::HashTableKind, request::hash_table::Member};
 
 use super::{
     ConnectionSet, RemoteConnection, SelectionContext,

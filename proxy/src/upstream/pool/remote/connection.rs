@@ -2,11 +2,11 @@
 
 use std::{cell::Cell, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{
+use isthmus_http::{Body, Exchange, RequestHead, Response, SendError, http1, http2};
+use isthmus_mesh::{
     model::ConnectionPool,
     request::{hash_table::Member, response_flag::is_safe},
 };
-use isthmus_http::{Body, Exchange, RequestHead, Response, SendError, http1, http2};
 use isthmus_wire::tunnel::{Accept, HashMembers};
 
 use crate::{

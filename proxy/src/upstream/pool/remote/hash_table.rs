@@ -6,7 +6,7 @@
 
 use std::{collections::HashMap, rc::Rc, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::HashTableKind,
     request::hash_table::{HashTable, MAX_LISTED_MEMBERS, Member},
 };

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_core::{model::Warmup, name::SpiffeId, request::balance::Choice};
+use isthmus_mesh::{model::Warmup, name::SpiffeId, request::balance::Choice};
 
 use super::{ConnectionSet, Protocol, RemoteConnection};
 use crate::{clock::now, upstream::endpoint_stats::EndpointStats};

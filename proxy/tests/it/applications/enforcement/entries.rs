@@ -1,6 +1,6 @@
 //! A caller keeps its identity on every way to an import.
 
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::{
         CapturedPorts, Resource,

@@ -9,7 +9,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
-use isthmus_core::{model::Resource, ports::INBOUND};
+use isthmus_mesh::{model::Resource, ports::INBOUND};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},

@@ -1,6 +1,6 @@
 //! A client that writes its own connection to a sidecar cannot choose which rules apply to it.
 
-use isthmus_core::ports::INBOUND;
+use isthmus_mesh::ports::INBOUND;
 use isthmus_runtime::{identity::Identity, tls};
 use isthmus_wire::{
     frame::{self, Kind},
@@ -109,7 +109,7 @@ async fn only_the_certificate_names_a_caller_and_only_the_own_ingress_its_client
     let by_address = "rules: [{from: [{source: {remoteIpBlocks: [192.0.2.1]}}]}]";
     let blocked = "action: DENY, rules: [{from: [{source: {remoteIpBlocks: [192.0.2.1]}}]}]";
     let other_blocked = &blocked.replace(".1]", ".2]");
-    let ingress = format!("isthmus-system/sa/{}", isthmus_core::model::ingress::INGRESS_ACCOUNT);
+    let ingress = format!("isthmus-system/sa/{}", isthmus_mesh::model::ingress::INGRESS_ACCOUNT);
     let of_istio = "istio-system/sa/istio-ingressgateway-service-account";
     for (spec, has_istio_names, is_remote, account, status) in [
         (DENY_WEST, false, true, "bookinfo/sa/curl", 403),
@@ -140,7 +140,7 @@ async fn only_the_certificate_names_a_caller_and_only_the_own_ingress_its_client
 #[tokio::test]
 async fn the_address_of_an_ingress_does_not_admit_a_client_that_it_has_not_named() {
     let mut mesh = YamlMesh::start("").await;
-    let ingress = format!("isthmus-system/sa/{}", isthmus_core::model::ingress::INGRESS_ACCOUNT);
+    let ingress = format!("isthmus-system/sa/{}", isthmus_mesh::model::ingress::INGRESS_ACCOUNT);
     for spec in [
         "rules: [{from: [{source: {remoteIpBlocks: [127.0.0.0/8]}}]}]",
         "action: DENY, rules: [{from: [{source: {notRemoteIpBlocks: [127.0.0.0/8]}}]}]",

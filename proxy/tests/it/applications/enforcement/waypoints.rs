@@ -1,6 +1,6 @@
 //! A workload that is bound to a waypoint judges every call twice.
 
-use isthmus_core::ports::EXPLICIT_PROXY;
+use isthmus_mesh::ports::EXPLICIT_PROXY;
 
 use super::*;
 use crate::{

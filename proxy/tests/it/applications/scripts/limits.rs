@@ -1,7 +1,7 @@
 //! A script that exceeds a limit fails its own request, visibly. The crate `lua` has the ways to exceed them.
 
 use futures_util::future::join_all;
-use isthmus_core::ports::EXPLICIT_PROXY;
+use isthmus_mesh::ports::EXPLICIT_PROXY;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

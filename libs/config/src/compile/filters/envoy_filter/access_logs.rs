@@ -1,6 +1,6 @@
 //! Translates the `access_log` of a network filter. Envoy's filters of logs become CEL, as Telemetry objects have it.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         StringMatch,
         filter::{AccessLog, Action, Condition, Property},

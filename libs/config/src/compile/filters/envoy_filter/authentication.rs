@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_core::{
+use isthmus_mesh::{
     jwt::JwtRule,
     model::filter::{Action, JwtAuthentication, JwtRequirement, RequirementRule, RouteRequirement, Switch},
 };

@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU16, time::Duration};
 
-use isthmus_core::{
+use isthmus_mesh::{
     ext_authz::{Authorizer, BodySettings, GrpcAuthorizer, HeaderNames, HttpAuthorizer},
     model::filter::{Action, ExternalAuthorization},
     request::headers::check,

@@ -1,7 +1,7 @@
 //! Finds the address of a server that a filter calls: a rate limit service, an authorizer, a key server, or
 //! one that a script names.
 
-use isthmus_core::{jwt::Url, model::filter::AddedCluster};
+use isthmus_mesh::{jwt::Url, model::filter::AddedCluster};
 
 use super::node::{Node, Translated};
 

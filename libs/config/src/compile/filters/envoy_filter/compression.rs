@@ -1,6 +1,6 @@
 //! Translates Envoy's filter `compressor`, with its defaults.
 
-use isthmus_core::model::filter::{Action, Coding, Compressor, EtagHandling};
+use isthmus_mesh::model::filter::{Action, Coding, Compressor, EtagHandling};
 
 use super::node::{Node, Translated};
 

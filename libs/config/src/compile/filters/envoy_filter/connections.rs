@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     StringMatch,
     filter::{Action, ConnectionSettings, Direction, ProxyHeader, ScriptLimits, TlsOptions},
     ingress::ClientCertDetails,

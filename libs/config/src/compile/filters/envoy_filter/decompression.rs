@@ -1,6 +1,6 @@
 //! Translates Envoy's filter `decompressor`, with its defaults.
 
-use isthmus_core::model::filter::{Action, Coding, DecompressionMode, Decompressor};
+use isthmus_mesh::model::filter::{Action, Coding, DecompressionMode, Decompressor};
 
 use super::{
     compression::is_enabled,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::filter::{Action, Condition, Direction, Filter, Level},
 };

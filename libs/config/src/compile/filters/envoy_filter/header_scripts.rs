@@ -1,7 +1,7 @@
 //! Translates Lua scripts that do nothing but add, replace and remove headers with fixed texts, for the proxies that do not
 //! run them: those of earlier releases, and node proxies.
 
-use isthmus_core::model::filter::{Action, HeaderChange};
+use isthmus_mesh::model::filter::{Action, HeaderChange};
 
 use super::headers::{Operation, Side, change};
 

@@ -1,6 +1,6 @@
 //! Translates Envoy's changes of headers. Each becomes an action of its own, so their order stays.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         HeaderOperations,
         filter::{Action, HeaderChange},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Http2Keepalive, StringMatch,
     filter::{Action, HttpOptions, ProtocolOptions, Underscores},
 };

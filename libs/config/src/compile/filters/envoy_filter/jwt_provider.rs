@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_core::jwt::{ClaimHeader, JwtRule, Url, parse_key_set};
+use isthmus_mesh::jwt::{ClaimHeader, JwtRule, Url, parse_key_set};
 
 use super::{
     clusters::Clusters,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::model::filter::{
+use isthmus_mesh::model::filter::{
     Action, Bucket, DescriptorEntry, DescriptorRule, GlobalLimit, LocalLimit, Property, QuotaHeaders, Rejection,
 };
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use isthmus_core::model::filter::{Action, RouteScript, RouteSource, Script, ScriptLimits};
 use isthmus_lua::check;
+use isthmus_mesh::model::filter::{Action, RouteScript, RouteSource, Script, ScriptLimits};
 use serde_json::{Map, Value};
 
 use super::{

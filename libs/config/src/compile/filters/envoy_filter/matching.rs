@@ -1,7 +1,7 @@
 //! Translates the `match` of a patch, which names parts of the configuration that Istio generates, and Envoy's own
 //! matchers into conditions on requests.
 
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Pattern, StringMatch,
         filter::{Condition, Direction, Level, Property, SIDECAR_GATEWAY},

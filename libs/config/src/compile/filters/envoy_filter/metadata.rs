@@ -1,6 +1,6 @@
 //! Translates Envoy's conditions on dynamic metadata.
 
-use isthmus_core::model::filter::{MetadataMatch, ValueMatch};
+use isthmus_mesh::model::filter::{MetadataMatch, ValueMatch};
 use serde_json::{Number, Value};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet, str::FromStr, time::Duration};
 
-use isthmus_core::duration;
+use isthmus_mesh::duration;
 use serde_json::Value;
 
 use super::equivalents;

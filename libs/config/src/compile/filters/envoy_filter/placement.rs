@@ -1,6 +1,6 @@
 //! Translates where a patch inserts an HTTP filter.
 
-use isthmus_core::model::filter::Placement;
+use isthmus_mesh::model::filter::Placement;
 
 use super::node::{Node, Translated};
 

@@ -1,6 +1,6 @@
 //! Translates direct responses, and `local_reply_config`, which changes the responses that a proxy makes itself.
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     DirectResponse,
     filter::{Action, BodyFormat, ReplyMapper},
 };

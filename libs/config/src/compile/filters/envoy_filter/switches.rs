@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::filter::{Action, Switch};
+use isthmus_mesh::model::filter::{Action, Switch};
 
 use super::{
     matching,

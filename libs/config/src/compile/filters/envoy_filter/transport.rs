@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     TcpKeepalive,
     filter::{Action, ProtocolOptions, SIGNATURE_ALGORITHMS, TlsOptions},
     ingress::{CIPHER_SUITES, CURVES, TlsVersion},

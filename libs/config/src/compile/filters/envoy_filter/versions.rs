@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::model::Pattern;
+use isthmus_mesh::model::Pattern;
 
 use super::{
     denial,

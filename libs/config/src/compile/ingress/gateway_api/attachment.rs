@@ -2,7 +2,7 @@
 
 use std::{cell::LazyCell, collections::BTreeMap};
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{
         StreamMatch, StreamRoute,

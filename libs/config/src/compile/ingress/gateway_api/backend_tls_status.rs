@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::name::ServiceName;
+use isthmus_mesh::name::ServiceName;
 
 use crate::{
     compile::{

@@ -1,6 +1,6 @@
 //! Checks the backends of routes against the compiled services.
 
-use isthmus_core::model::WeightedDestination;
+use isthmus_mesh::model::WeightedDestination;
 
 use crate::{
     compile::{

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use isthmus_core::{
+use isthmus_mesh::{
     hash::fnv1a,
     name::{SYSTEM_NAMESPACE, ServiceName},
 };

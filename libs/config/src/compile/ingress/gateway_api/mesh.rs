@@ -1,6 +1,6 @@
 //! Checks the parents of a route that is attached to a Service or a ServiceEntry.
 
-use isthmus_core::{model::WeightedDestination, name::ServiceName};
+use isthmus_mesh::{model::WeightedDestination, name::ServiceName};
 
 use crate::{
     compile::{

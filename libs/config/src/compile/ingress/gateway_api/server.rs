@@ -1,6 +1,6 @@
 //! Builds what the proxies of a Gateway get: a server for each valid listener, and its certificates.
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Resource,
     credential::{Credential, Pem},
     ingress::{Api, ClientValidation, CredentialSource, Ingress, Server, ServerRoutes, ServerTls, Termination},

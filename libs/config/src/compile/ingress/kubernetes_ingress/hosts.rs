@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     model::{DestinationError, HttpMatch, HttpRoute, StringMatch, WeightedDestination, ingress::VirtualHost},
     name::ServiceName,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::StringMatch;
+use isthmus_mesh::model::StringMatch;
 
 use crate::{
     compile::ingress::host_index::suffixes,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::TrafficPolicy;
+use isthmus_mesh::model::TrafficPolicy;
 
 use super::settings;
 use crate::resource::istio::destination_rule::TrafficPolicy as Spec;

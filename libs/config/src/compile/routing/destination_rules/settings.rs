@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Algorithm, ClientTls, ConnectionPool, ConsistentHash, Distribution, HashCookie, HashKey, HashTableKind,
     Http2Keepalive, LoadBalancer, LocalityOrder, LocalitySetting, OutlierDetection, OutlierRules, RetryBudget,
     TcpKeepalive, TrafficPolicy, Tunnel, Warmup, credential::reference,

@@ -1,6 +1,6 @@
 //! Reports the fields of a DestinationRule that do not have the effect which they ask for.
 
-use isthmus_core::{model::HashTableKind, request::hash_table::MAX_SIZE};
+use isthmus_mesh::{model::HashTableKind, request::hash_table::MAX_SIZE};
 
 use super::settings;
 use crate::{

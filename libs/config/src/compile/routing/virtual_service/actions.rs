@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{
+use isthmus_mesh::model::{
     Abort, AbortStatus, Actions, Cors, Delay, DirectResponse, HeaderChanges, HeaderOperations, Mirror, PathRewrite,
     Redirect, RedirectPort, Retries, RetryOn, StringMatch,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_core::model::{ClaimMatch, HttpMatch, SourceMatch, StreamMatch, StringMatch};
+use isthmus_mesh::model::{ClaimMatch, HttpMatch, SourceMatch, StreamMatch, StringMatch};
 
 use crate::resource::istio;
 

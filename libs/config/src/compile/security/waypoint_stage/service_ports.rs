@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_core::model::security::authorization::{Attribute, AuthorizationPolicy, Condition};
+use isthmus_mesh::model::security::authorization::{Attribute, AuthorizationPolicy, Condition};
 
 /// No call has this port.
 const NO_PORT: &str = "0";

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_core::{
+use isthmus_mesh::{
     jwt::TokenLocation,
     model::{
         Actions, HeaderOperations,

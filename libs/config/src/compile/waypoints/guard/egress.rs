@@ -1,6 +1,6 @@
 //! Compiles the policies of a bound ServiceEntry without workloads. They travel with its hosts, to every proxy.
 
-use isthmus_core::{
+use isthmus_mesh::{
     json_size::json_size,
     jwt::{JwtRule, KeyMaterial, KeySource, parse_key_set},
     model::{HostPolicies, security::authorization::AuthorizationPolicy},

@@ -1,6 +1,6 @@
 //! Finds the values of a policy that no call can have. A DENY rule with such a value looks like a protection and is none.
 
-use isthmus_core::{
+use isthmus_mesh::{
     header_name::is_token,
     model::ingress::Normalization,
     name::SpiffeId,

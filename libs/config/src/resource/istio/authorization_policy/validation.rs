@@ -1,6 +1,6 @@
 //! The checks of Istio's webhook and CRD, and warnings for valid rules that do not mean what they seem to.
 
-use isthmus_core::policy_attribute::Attribute;
+use isthmus_mesh::policy_attribute::Attribute;
 
 use super::{ActionSpec, AuthorizationPolicySpec, FieldPair, RuleSpec};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use isthmus_core::duration;
+use isthmus_mesh::duration;
 use serde::Deserialize;
 
 use crate::resource::istio::at_least_1ms;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use isthmus_core::duration;
+use isthmus_mesh::duration;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! What makes a DestinationRule invalid beyond the types of its fields.
 
-use isthmus_core::model::ClientTlsMode;
+use isthmus_mesh::model::ClientTlsMode;
 
 use super::{
     ClientTlsSettings, ConsistentHash, CookieAttribute, DestinationRuleSpec, HttpCookie, LoadBalancer,

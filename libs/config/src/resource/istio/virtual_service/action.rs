@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_core::re2::Pattern;
+use isthmus_mesh::re2::Pattern;
 use serde::Deserialize;
 
 use super::{Destination, StringMatch, at_least_1ms};
@@ -175,7 +175,7 @@ pub struct CorsPolicy {
     /// The response headers that scripts may read.
     pub expose_headers: Vec<String>,
     /// How long browsers may keep the answer to a preflight.
-    #[serde(deserialize_with = "isthmus_core::duration::optional")]
+    #[serde(deserialize_with = "isthmus_mesh::duration::optional")]
     pub max_age: Option<Duration>,
     /// If true, requests may have credentials.
     pub allow_credentials: bool,

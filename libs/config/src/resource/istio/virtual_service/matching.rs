@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
-use isthmus_core::re2::Pattern;
+use isthmus_mesh::re2::Pattern;
 use serde::Deserialize;
 
 /// A condition on a request: all fields that are set must match.

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use isthmus_core::re2::Pattern;
+use isthmus_mesh::re2::Pattern;
 
 use super::{
     CorsPolicy, Destination, DirectResponse, Fault, Headers, HttpMatch, HttpRedirect, HttpRetry, HttpRewrite,
@@ -73,7 +73,7 @@ impl VirtualServiceSpec {
         });
         at.each("exportTo", &self.export_to, |at, name| {
             let is_valid =
-                ["*", "."].contains(&name.as_str()) || isthmus_core::name::ServiceName::new(name, "a").is_ok();
+                ["*", "."].contains(&name.as_str()) || isthmus_mesh::name::ServiceName::new(name, "a").is_ok();
             at.refuse_if(!is_valid, format_args!("{name:?} is neither a namespace nor . or *"));
         });
         at.each("http", &self.http, http_route);

@@ -1,7 +1,7 @@
 //! Filters that decide who may pass: `jwt_authn`, `oauth2`, and authorizers that wait for metadata.
 
 use isthmus_config::compile::finding::Kind;
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         Resource,
         filter::{Action, Filter},

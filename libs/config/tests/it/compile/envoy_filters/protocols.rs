@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use isthmus_config::compile::{Compilation, finding::Kind};
-use isthmus_core::{
+use isthmus_mesh::{
     model::{
         TcpKeepalive,
         filter::Action,

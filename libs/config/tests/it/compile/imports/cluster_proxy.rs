@@ -4,7 +4,7 @@ use isthmus_config::{
     compile::{Compilation, SidecarState},
     resource::parse_documents,
 };
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::PortProtocol,
     model::{
         EndpointState,

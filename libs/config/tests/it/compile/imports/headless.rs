@@ -1,7 +1,7 @@
 //! The pods of a headless import, and their names.
 
 use isthmus_config::compile::{Compilation, SidecarState};
-use isthmus_core::{
+use isthmus_mesh::{
     mcs::{MAX_PODS, PortProtocol},
     model::EndpointState,
 };

@@ -1,6 +1,6 @@
 //! Exports that are too large or invalid, at the exporter and in the statements of a faulty cluster.
 
-use isthmus_core::mcs::{IpFamily, MAX_EXPORTED_METADATA, PortProtocol, ServicePort, ServiceProperties};
+use isthmus_mesh::mcs::{IpFamily, MAX_EXPORTED_METADATA, PortProtocol, ServicePort, ServiceProperties};
 
 use super::*;
 use crate::compile::support::{finding_fields, service};

@@ -1,7 +1,7 @@
 //! The ports and properties of an import, and the conflicts between its exports.
 
 use isthmus_config::compile::Compilation;
-use isthmus_core::{
+use isthmus_mesh::{
     clusterset_ip,
     mcs::{IpFamily, PortProtocol},
     statement::Protocol,

@@ -1,6 +1,6 @@
 //! Exported ports of other protocols than TCP.
 
-use isthmus_core::{mcs::PortProtocol, model::UdpTargets};
+use isthmus_mesh::{mcs::PortProtocol, model::UdpTargets};
 
 use super::*;
 use crate::compile::support::{remote_usable, service};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_config::resource::{Object, recover_policies};
-use isthmus_core::model::security::authorization::AuthorizationPolicy;
+use isthmus_mesh::model::security::authorization::AuthorizationPolicy;
 use proptest::prelude::*;
 
 use super::*;

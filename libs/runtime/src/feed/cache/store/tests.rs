@@ -1,4 +1,4 @@
-use isthmus_core::{model::Node, name::Locality};
+use isthmus_mesh::{model::Node, name::Locality};
 
 use super::*;
 

@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use isthmus_core::model::Resource;
+use isthmus_mesh::model::Resource;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -76,7 +76,7 @@ fn custom_resources_keep_their_names_and_fields() {
     assert!(
         known == now,
         "objects in clusters have fields that are gone or changed: {:#?}\nnew here: {:#?}\nA field keeps its name; one that is \
-         new on purpose is written down with: ISTHMUS_GOLDEN=write cargo test -p isthmus-core --test it formats::",
+         new on purpose is written down with: ISTHMUS_GOLDEN=write cargo test -p isthmus-mesh --test it formats::",
         known.difference(&now).collect::<Vec<_>>(),
         now.difference(&known).collect::<Vec<_>>()
     );
