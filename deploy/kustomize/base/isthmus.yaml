@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   # Not minAvailable: with one replica it would block the drain of its node.
   maxUnavailable: 1
@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -62,7 +62,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 automountServiceAccountToken: false
 ---
 # spiffe://<cluster>.<mesh>/ns/isthmus-system/sa/federation
@@ -75,7 +75,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 automountServiceAccountToken: false
 ---
 # spiffe://<cluster>.<mesh>/ns/isthmus-system/sa/gateway
@@ -88,7 +88,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 automountServiceAccountToken: false
 ---
 apiVersion: v1
@@ -99,12 +99,12 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 data:
   cluster: CLUSTER_NAME
   mesh: "mesh.local"
   # The image of the sidecars.
-  image: "localhost/isthmus:0.4.0"
+  image: "localhost/isthmus:0.5.0"
   mesh.yaml: |
     # Settings of the whole cluster, for control and the webhook.
     injection:
@@ -188,7 +188,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   # The way to the dashboard, and to no other port of control.
   - apiGroups: [""]
@@ -210,7 +210,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   # The way to the dashboard, and to no other port of control.
   - apiGroups: [""]
@@ -236,7 +236,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   # The objects from which the configuration is compiled.
   - apiGroups: [""]
@@ -409,7 +409,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -430,7 +430,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -449,7 +449,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: isthmus-control}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -463,7 +463,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   # The Secrets of the CA and of the federation key. If two replicas create one at the same time, one of them must fail, so they
   # use POST, for which `create` cannot be limited by name.
@@ -506,7 +506,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -520,7 +520,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   selector:
     app.kubernetes.io/name: isthmus
@@ -543,7 +543,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   selector:
     app.kubernetes.io/name: isthmus
@@ -561,7 +561,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   selector:
     app.kubernetes.io/name: isthmus
@@ -578,7 +578,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Cluster
@@ -604,7 +604,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   replicas: 2
   # A new replica starts before an old one stops, and takes over its decisions.
@@ -621,7 +621,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: control
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -662,7 +662,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: control
-          image: "localhost/isthmus:0.4.0"
+          image: "localhost/isthmus:0.5.0"
           imagePullPolicy: IfNotPresent
           args: [control, --config, /etc/isthmus/control.yaml]
           env:
@@ -719,7 +719,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   replicas: 2
   strategy:
@@ -735,7 +735,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: gateway
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -778,7 +778,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: gateway
-          image: "localhost/isthmus:0.4.0"
+          image: "localhost/isthmus:0.5.0"
           imagePullPolicy: IfNotPresent
           args: [gateway, --config, /etc/isthmus/gateway.yaml]
           env:
@@ -844,7 +844,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   replicas: 1
   serviceName: isthmus-federation
@@ -858,7 +858,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: federation
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -880,7 +880,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: federation
-          image: "localhost/isthmus:0.4.0"
+          image: "localhost/isthmus:0.5.0"
           imagePullPolicy: IfNotPresent
           args: [federation, --config, /etc/isthmus/federation.yaml]
           env:
@@ -957,7 +957,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 webhooks:
   # isthmus.dev/inject on the namespace, and not on the pod.
   - name: namespace.injection.isthmus.dev
@@ -1138,7 +1138,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 webhooks:
   - name: validation.isthmus.dev
     clientConfig:
@@ -1172,7 +1172,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1204,7 +1204,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1232,7 +1232,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   policyName: isthmus-failoverpolicies
   validationActions: [Deny]
@@ -1244,7 +1244,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   policyName: isthmus-endpointslices
   validationActions: [Deny]

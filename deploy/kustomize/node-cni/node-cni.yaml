@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   # The label and the owner of a retiring pod. The admission policy isthmus-retiring-pods limits this.
   - apiGroups: [""]
@@ -30,7 +30,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control-node}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -67,7 +67,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   policyName: isthmus-retiring-pods
   validationActions: [Deny]
@@ -80,7 +80,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 description: The node agent of Isthmus gets the next free room on its node, and evicts no pod for it.
 # The highest value outside the classes of Kubernetes itself, which always preempt.
 value: 1000000000
@@ -96,7 +96,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   # It is not meant as a limit.
   hard: {pods: 100k}
@@ -114,7 +114,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 automountServiceAccountToken: false
 ---
 # A terminating agent takes its pods out of the mesh if the namespace is being deleted, or if both this permission and the
@@ -128,7 +128,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [""]
     resources: [namespaces]
@@ -144,7 +144,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-node}
 subjects:
   - {kind: ServiceAccount, name: node, namespace: isthmus-system}
@@ -159,7 +159,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   ports:
     - {name: tcp-discard, port: 9, targetPort: 9, protocol: TCP}
@@ -173,7 +173,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   updateStrategy:
     type: RollingUpdate
@@ -189,7 +189,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: node
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -213,7 +213,7 @@ spec:
         - operator: Exists
       containers:
         - name: agent
-          image: "localhost/isthmus:0.4.0"
+          image: "localhost/isthmus:0.5.0"
           imagePullPolicy: IfNotPresent
           args: [node-agent, --config, /etc/isthmus/node.yaml]
           env:
