@@ -171,7 +171,7 @@ async fn an_active_replica_without_peer_state_sends_no_empty_state() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trusted_roots_are_shared_between_replicas_without_the_api_server() {
-    let cluster = Cluster::new(191);
+    let cluster = Cluster::new(192);
     let (ca_dir, other_ca_dir) = (cluster.folder.path().join("ca"), cluster.folder.path().join("ca-of-the-other"));
     std::fs::create_dir(&other_ca_dir).unwrap();
     for file in ["authority.json", "pass-roots.json"] {
@@ -219,7 +219,7 @@ async fn a_replica_without_a_member_gets_remote_clusters_from_its_peer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_replicas_of_the_same_cluster_may_follow() {
-    let cluster = Cluster::new(46);
+    let cluster = Cluster::new(49);
     let only = cluster.replica(1, 0, ReplicaAddresses::new()).await;
     let control = SpiffeId::system(cluster.ca.trust_domain(), "control").unwrap();
     for (namespace, account) in [("shop", "cart"), ("isthmus-system", "gateway"), ("shop", "control")] {
