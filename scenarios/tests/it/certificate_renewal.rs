@@ -8,7 +8,7 @@ use std::{net::SocketAddr, time::Duration};
 use crate::support::{
     RunningMesh, eventually,
     load::{Load, Target, get},
-    url,
+    url, with_only,
 };
 use futures_util::{SinkExt, StreamExt};
 use isthmus_localmesh::plan::bookinfo;
@@ -27,7 +27,7 @@ const PROXIES_ON_PATH: [(&str, &str); 4] =
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_renewed_without_dropping_connections() {
-    let mut plan = bookinfo::plan(2, 125).expect("the demo's plan");
+    let mut plan = with_only(bookinfo::plan(2, 125).expect("the demo's plan"), &["echo", "reviews"]);
     plan.tuning.leaf_ttl_seconds = Some(LEAF_SECONDS);
     plan.tuning.log = "info,isthmus_runtime::enrolment=debug".into();
     let mesh = RunningMesh::start_plan(plan).await;

@@ -4,22 +4,16 @@ use std::time::Duration;
 
 use crate::support::{
     RunningMesh, eventually,
-    load::{Load, Sample, Target, count_by, get, max_latency, max_retried_elsewhere},
-    url,
+    load::{CONTROL_RATE, Load, RATE, Sample, Target, count_by, get, max_latency, max_retried_elsewhere},
+    timing, url, with_only,
 };
 use isthmus_client::admin;
+use isthmus_localmesh::plan::bookinfo;
 use isthmus_mesh::selector::RELEASE;
 use serde_json::json;
 
 /// Timeout for everything that must happen eventually.
 const TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Requests per second; an unoptimised build cannot handle more on two cores.
-const RATE: u32 = if cfg!(debug_assertions) { 100 } else { 500 };
-
-/// Maximum latency in addition to that of the control load. In an unoptimised build, handshakes and hops take about ten
-/// times as long.
-const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
 
 /// Load on ratings from us-west, which has none, and a control load on a local service that measures the machine.
 struct LoadWithControl {
@@ -34,21 +28,21 @@ impl LoadWithControl {
         let start_load = |service: &str, path: &str, rate| {
             Load::start(Target { proxy: mesh.client_proxy("us-west"), url: url(service, path), rate })
         };
-        let (ratings, control) =
-            (start_load("ratings", "/ratings/0", RATE), start_load("details", "/details/0", RATE / 10));
+        let ratings = start_load("ratings", "/ratings/0", RATE);
+        let control = start_load("details", "/details/0", CONTROL_RATE);
         wait_for_requests(&ratings, RATE as usize).await;
         Self { measured_from: ratings.now(), ratings, control }
     }
 
-    /// Checks that no request failed and that latencies stayed within the limit. Returns the requests and the maximum
-    /// latency of the control load.
+    /// Checks that no request failed. Returns the requests and the maximum latency of the control load.
     async fn finish_without_failures(self, scenario: &str) -> (Vec<Sample>, Duration) {
         let (mut ratings, control) = (self.ratings.finish().await, self.control.finish().await);
         ratings.retain(|sample| sample.due >= self.measured_from);
         let failed: Vec<_> = ratings.iter().filter(|sample| sample.is_failure()).collect();
         let stall = max_latency(&control);
+        println!("-- {scenario}");
         println!(
-            "{scenario}: {} requests, {} failed, slowest {:?} (control {stall:?}), {:?}",
+            "{} requests, {} failed, slowest {:?} (control {stall:?}), {:?}",
             ratings.len(),
             failed.len(),
             max_latency(&ratings),
@@ -61,7 +55,7 @@ impl LoadWithControl {
             ratings.len(),
             failed.first()
         );
-        assert!(max_latency(&ratings) < MAX_LATENCY + stall, "{scenario}: slowest {:?}", max_latency(&ratings));
+        timing::report("slowest request", max_latency(&ratings), stall);
         (ratings, stall)
     }
 }
@@ -86,9 +80,9 @@ async fn wait_for_requests(load: &Load, requests: usize) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_request_fails_when_processes_of_a_cluster_die() {
-    let mesh = RunningMesh::start_demo(40).await;
+async fn start_mesh(first_number: u8) -> RunningMesh {
+    let plan = bookinfo::plan(3, first_number).expect("the demo's plan");
+    let mesh = RunningMesh::start_plan(with_only(plan, &["details", "ratings"])).await;
     for name in ["us-east", "eu-west"] {
         mesh.wait_for_health("us-west", name, "alive", TIMEOUT).await;
         mesh.wait_for_low_rtt("us-west", name, TIMEOUT).await;
@@ -100,9 +94,19 @@ async fn no_request_fails_when_processes_of_a_cluster_die() {
         })
         .await;
     }
+    mesh
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_request_fails_when_a_cluster_dies_and_returns() {
+    all_processes_die_and_recover(&start_mesh(40).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_request_fails_when_members_or_a_gateway_die() {
+    let mesh = start_mesh(43).await;
     federation_member_dies(&mesh).await;
     gateway_dies(&mesh).await;
-    all_processes_die_and_recover(&mesh).await;
     two_of_three_members_die(&mesh).await;
 }
 
@@ -166,16 +170,13 @@ async fn all_processes_die_and_recover(mesh: &RunningMesh) {
         all.iter().filter(|sample| sample.cluster == cluster).count() as f64 / all.len().max(1) as f64
     };
     let second = Duration::from_secs(1);
-    let ramp = (
-        share(recovering_at, recovering_at + 4 * second),
-        share(full_share_at + second, full_share_at + 6 * second),
-        full_share_at - recovering_at,
-    );
-    println!("recovery of {cluster}: first share {:.2}, then {:.2}, full share after {:?}", ramp.0, ramp.1, ramp.2);
-    assert!(ramp.0 <= 0.25, "a recovering cluster gets at most 20 % in the first 5 s: {:.2}", ramp.0);
+    let first_share = share(recovering_at, recovering_at + 4 * second);
+    let final_share = share(full_share_at + second, full_share_at + 6 * second);
+    println!("recovery of {cluster}: first share {first_share:.2}, then {final_share:.2}");
+    assert!(first_share <= 0.25, "a recovering cluster gets at most 20 % in the first 5 s: {first_share:.2}");
     let minimum = 0.9 - max_retried_elsewhere(stall, RATE) as f64 / f64::from(5 * RATE);
-    assert!(ramp.1 > minimum, "the final share is {:.2}, not at least {minimum:.2}", ramp.1);
-    assert!(ramp.2 <= 30 * second, "the recovery took {:?}", ramp.2);
+    assert!(final_share > minimum, "the final share is {final_share:.2}, not at least {minimum:.2}");
+    timing::report("ramp to the full share", full_share_at - recovering_at, Duration::ZERO);
 }
 
 async fn two_of_three_members_die(mesh: &RunningMesh) {

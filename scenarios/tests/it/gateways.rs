@@ -10,41 +10,45 @@ use std::time::Duration;
 
 use crate::support::{
     RunningMesh, eventually,
-    load::{Load, RESPONSE_TIMEOUT, Sample, Target, disturbed_time, max_latency},
-    url,
+    load::{CONTROL_RATE, Load, RATE, RESPONSE_TIMEOUT, Sample, Target, disturbed_time, max_latency},
+    timing, url, with_only,
 };
 use isthmus_localmesh::plan::bookinfo;
 use open_connections::{OpenConnections, StreamLoad, StreamResult};
 
 /// Timeout for everything that must happen eventually.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Requests per second. An unoptimised build must leave two slow cores time for the handshakes after a failure.
-const RATE: u32 = if cfg!(debug_assertions) { 50 } else { 500 };
 /// POST requests and new streams per second.
 const LOW_RATE: u32 = if cfg!(debug_assertions) { 10 } else { 50 };
-/// In an unoptimised build, handshakes and hops take about ten times as long.
-const DEBUG_FACTOR: u32 = if cfg!(debug_assertions) { 3 } else { 1 };
-/// New streams must be established within this time, in addition to the latency of the control load.
-const MAX_STREAM_LATENCY: Duration = Duration::from_millis(500 * DEBUG_FACTOR as u64);
-/// Maximum latency in addition to that of the control load.
-const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
 /// A draining gateway closes its streams after this time.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_request_fails_when_one_of_two_gateways_dies_or_restarts() {
-    let mut plan = bookinfo::with_gateways(bookinfo::plan(2, 151).expect("the demo's plan"), 2);
+async fn no_request_fails_when_a_gateway_of_the_other_side_dies_or_restarts() {
+    kill_and_restart_gateways(&start_mesh(155).await, "us-east", "the other side").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_request_fails_when_a_gateway_of_the_own_side_dies_or_restarts() {
+    kill_and_restart_gateways(&start_mesh(157).await, "us-west", "the own side").await;
+}
+
+async fn start_mesh(first_number: u8) -> RunningMesh {
+    let plan = bookinfo::with_gateways(bookinfo::plan(2, first_number).expect("the demo's plan"), 2);
+    let mut plan = with_only(plan, &["details", "echo", "ratings"]);
     // With both gateways in its zone, the client uses both.
     plan.clusters.iter_mut().for_each(|cluster| cluster.zones.truncate(1));
     plan.tuning.gateway_drain_seconds = Some(u32::try_from(DRAIN_DEADLINE.as_secs()).unwrap());
     let mesh = RunningMesh::start_plan(plan).await;
     mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;
     mesh.wait_for_low_rtt("us-west", "us-east", TIMEOUT).await;
-    for (cluster, side) in [("us-east", "the other side"), ("us-west", "the own side")] {
-        one_dies(&mesh, cluster, side).await;
-        one_is_restarted(&mesh, cluster, side).await;
-        both_are_restarted(&mesh, cluster, side).await;
-    }
+    mesh
+}
+
+async fn kill_and_restart_gateways(mesh: &RunningMesh, cluster: &str, side: &str) {
+    one_dies(mesh, cluster, side).await;
+    one_is_restarted(mesh, cluster, side).await;
+    both_are_restarted(mesh, cluster, side).await;
 }
 
 /// GETs, POSTs and new streams from us-west to us-east, and a control load on a local service that measures the
@@ -73,7 +77,7 @@ impl Traffic {
             gets: Load::start(target("ratings", "/ratings/0", RATE)),
             posts: Load::post(target("echo", "/delay/100", LOW_RATE), "some words"),
             streams: StreamLoad::start(proxy, LOW_RATE),
-            control: Load::start(target("details", "/details/0", RATE / 10)),
+            control: Load::start(target("details", "/details/0", CONTROL_RATE)),
             measured_from: Duration::ZERO,
         };
         traffic.wait_for_seconds(2).await;
@@ -113,6 +117,7 @@ impl TrafficResult {
         let disturbed = disturbed_time(&self.gets, self.stall);
         let failed = |samples: &[Sample]| samples.iter().filter(|sample| sample.is_failure()).count();
         // In the format of the scenario matrix, for `benches/failover/measure`.
+        println!("-- {scenario}");
         println!(
             "ROW|{scenario}|{}|{}|{}|{}|{}|-|-|-|{} POSTs, {} failed; {} new streams, slowest {:.2} s",
             self.gets.len(),
@@ -142,15 +147,9 @@ impl TrafficResult {
         );
     }
 
-    /// Checks that no GET failed, that latencies stayed within the limit, and that every new stream was established in
-    /// time.
+    /// Checks that no GET and no new stream failed.
     fn assert_no_failures(&self, scenario: &str) {
         assert_none_failed(scenario, "GETs", &self.gets);
-        assert!(
-            max_latency(&self.gets) < MAX_LATENCY + self.stall,
-            "{scenario}: slowest {:?}",
-            max_latency(&self.gets)
-        );
         // If the machine stalls for longer than the response timeout, streams fail regardless of the gateways.
         let is_stalled = self.stall > RESPONSE_TIMEOUT;
         assert!(
@@ -158,11 +157,8 @@ impl TrafficResult {
             "{scenario}: new streams failed: {:?}",
             self.failed_streams()
         );
-        assert!(
-            self.slowest_stream() < MAX_STREAM_LATENCY + self.stall,
-            "{scenario}: slowest {:?}",
-            self.slowest_stream()
-        );
+        timing::report("slowest request", max_latency(&self.gets), self.stall);
+        timing::report("slowest new stream", self.slowest_stream(), self.stall);
     }
 }
 
@@ -230,7 +226,7 @@ async fn both_are_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
     wait_for_all_tunnels(mesh, cluster).await;
     let result = traffic.finish().await;
     result.print(&scenario);
-    println!("{scenario}: ready after {duration:?}");
+    timing::report("restart of two gateways", duration, result.stall);
     connections.assert_survived(&scenario).await;
     result.assert_no_failures(&scenario);
     assert_none_failed(&scenario, "POSTs", &result.posts);
@@ -238,10 +234,6 @@ async fn both_are_restarted(mesh: &RunningMesh, cluster: &str, side: &str) {
         streams_closed_at_drain(mesh, peer(cluster)).await,
         before,
         "{scenario}: streams were closed by a drain"
-    );
-    assert!(
-        duration < 2 * DRAIN_DEADLINE + result.stall,
-        "{scenario}: an idle gateway stops at once, not after {duration:?}"
     );
 }
 

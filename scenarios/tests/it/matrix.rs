@@ -1,9 +1,9 @@
 //! The failover matrix: scenarios in which a cluster fails completely or in part, each with real processes under load.
 //! A control load on a local service measures the machine itself.
 //!
-//! `benches/failover/measure` runs all scenarios several times with a release build and writes `benches/failover/RESULTS.md`. The
-//! fast ones run with every `cargo test`. `ISTHMUS_ROWS=word,word` selects scenarios by words of their names; it is an
-//! error if none matches.
+//! `./test.sh --all` checks the outcomes of the fast scenarios. `benches/failover/measure` runs all of them with a release
+//! build, and also judges their times. `ISTHMUS_ROWS=word,word` selects scenarios by words of their names; it is an error if
+//! none matches.
 
 mod clock;
 mod cluster_failure;
@@ -21,12 +21,8 @@ mod transport;
 
 use scenario::{Environment, Scenario, scenarios};
 
-/// Two meshes at the same time would affect each other's latencies.
-static MESH_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fast_rows_on_loopback_hold() {
-    let _alone = MESH_LOCK.lock().await;
     scenario::run(
         scenarios().into_iter().filter(|scenario| scenario.fast && scenario.environment == Environment::Processes),
     )
@@ -35,7 +31,6 @@ async fn fast_rows_on_loopback_hold() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fast_rows_on_the_emulated_network_hold() {
-    let _alone = MESH_LOCK.lock().await;
     scenario::run(
         scenarios().into_iter().filter(|scenario| scenario.fast && scenario.environment == Environment::Network),
     )

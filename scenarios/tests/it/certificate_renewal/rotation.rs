@@ -21,23 +21,18 @@ use crate::{
     support::{
         RunningMesh, binary, eventually,
         load::{Load, Target, max_latency},
-        url,
+        url, with_only,
     },
 };
 
-/// Requests per second, unless `ISTHMUS_ROTATION_RATE` is set. A debug build carries this on a busy machine.
-const DEFAULT_RATE: u32 = 100;
+/// Requests per second, unless `ISTHMUS_ROTATION_RATE` is set.
+const DEFAULT_RATE: u32 = 25;
 const ECHO: &str = "echo-v1-b.sidecar";
 
 /// Starts us-east with the echo service, and us-west with its client. The start waits for reviews.
 async fn start(first_number: u8, leaf_ttl_seconds: Option<u64>) -> RunningMesh {
-    let mut plan = bookinfo::plan(2, first_number).unwrap();
+    let mut plan = with_only(bookinfo::plan(2, first_number).unwrap(), &["echo", "reviews"]);
     plan.tuning.leaf_ttl_seconds = leaf_ttl_seconds;
-    for cluster in &mut plan.clusters {
-        cluster
-            .workloads
-            .retain(|workload| workload.app.as_deref().is_none_or(|app| ["echo", "reviews"].contains(&app)));
-    }
     let mesh = RunningMesh::start_plan(plan).await;
     mesh.wait_for_response("us-west", &url("echo", "/")).await;
     mesh
@@ -126,7 +121,9 @@ async fn rotating_roots_intermediates_and_leaves_under_load_fails_no_request() {
     // A POST that may have arrived is not retried, so retries hide no closed connection.
     let load = Load::post(Target { proxy: mesh.client_proxy("us-west"), url: url("echo", "/"), rate }, "x");
     // The requests share connections, while each TCP connection has a handshake of its own.
-    let (mut handshakes, mut interval) = (0, tokio::time::interval(Duration::from_millis(50)));
+    let mut handshakes = 0;
+    let mut interval = tokio::time::interval(Duration::from_millis(50));
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let connect_forever = async {
         loop {
             interval.tick().await;

@@ -10,7 +10,7 @@ use tokio::{
 };
 
 use super::{TIMEOUT, metric_sum, open_connections::tcp};
-use crate::support::RunningMesh;
+use crate::support::{RunningMesh, with_only};
 
 /// Checks the echo of a quarter of a megabyte that begins with the number `first`.
 async fn echo(connection: &mut TcpStream, first: u32) {
@@ -45,7 +45,7 @@ async fn echo_until_on_lane(mesh: &RunningMesh, cluster: &str, connection: &mut 
 async fn a_heavy_connection_takes_lanes_and_outlives_their_gateways() {
     let mut plan = bookinfo::with_gateways(bookinfo::plan(2, 153).expect("the demo's plan"), 2);
     plan.tuning.lanes = true;
-    let mesh = RunningMesh::start_plan(plan).await;
+    let mesh = RunningMesh::start_plan(with_only(plan, &["echo", "reviews"])).await;
     mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;
     mesh.wait_for_response("us-west", &crate::support::url("echo", "/")).await;
     let mut connection = tcp(mesh.client_proxy("us-west")).await.expect("a connection opens").0;

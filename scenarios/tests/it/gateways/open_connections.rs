@@ -22,7 +22,7 @@ use tokio_tungstenite::{client_async, tungstenite::Message};
 /// The service that all connections lead to.
 const ECHO: &str = "echo.bookinfo.svc.clusterset.local";
 /// Interval between messages on an open connection. A pause may be this much longer than it is measured.
-const MESSAGE_INTERVAL: Duration = Duration::from_millis(if cfg!(debug_assertions) { 250 } else { 10 });
+const MESSAGE_INTERVAL: Duration = Duration::from_millis(if cfg!(debug_assertions) { 1_000 } else { 10 });
 /// A connection counts as lost if a reply takes longer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most connections that a sidecar keeps to a service of another cluster.

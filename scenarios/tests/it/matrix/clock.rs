@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{
     matrix::{
-        measurement::{MAX_SEND_AFTER_FAILURE, Measurement},
+        measurement::Measurement,
         scenario::Results,
         test_mesh::{CLIENT_CLUSTER, NEAREST, TIMEOUT, TestMesh},
     },
@@ -22,6 +22,7 @@ pub async fn wrong_clock(test: &TestMesh) -> Results {
     let measurement = Measurement::ratings(test).await;
     let died_at = measurement.now();
     test.mesh.kill(NEAREST, &[]).await;
+    let killed_at = measurement.now();
     test.mesh.wait_for_health(CLIENT_CLUSTER, NEAREST, "dead", TIMEOUT).await;
     restart_with_wrong_clock(test, &measurement, "+1h", CLIENT_CLUSTER).await;
     // With its clock an hour behind, this cluster rejects the certificates of the others.
@@ -39,12 +40,12 @@ pub async fn wrong_clock(test: &TestMesh) -> Results {
     let result = measurement.finish().await.assert_unharmed();
     drop(clock);
     test.mesh.start(NEAREST, &[]);
-    let early_share = result.traffic_share(NEAREST, died_at + MAX_SEND_AFTER_FAILURE, corrected_at);
+    let early_share = result.traffic_share(NEAREST, killed_at, corrected_at);
     assert!(early_share.abs() < f64::EPSILON, "the cluster got {early_share:.3} of the requests with a wrong clock");
     let note = "certificates were rejected with a clock an hour ahead and an hour behind; heartbeats of the running \
          cluster continued with both"
         .into();
-    Results { note, ..result.assert_ejected_in_time(NEAREST, died_at, Some(corrected_at)) }
+    Results { note, ..result.assert_ejected(NEAREST, died_at, Some(corrected_at)) }
 }
 
 /// Restarts the cluster with a wrong clock for a while: a gateway logs why it rejects connections, both clusters report

@@ -8,11 +8,11 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     matrix::{
-        measurement::{MAX_SEND_AFTER_FAILURE, Measurement},
+        measurement::Measurement,
         scenario::Results,
         test_mesh::{CLIENT_CLUSTER, FALLBACK, NEAREST, TIMEOUT, TestMesh},
     },
-    support::eventually,
+    support::{eventually, load::RATE, timing},
 };
 
 pub async fn all_processes_die(test: &TestMesh) -> Results {
@@ -27,7 +27,7 @@ pub async fn all_processes_die(test: &TestMesh) -> Results {
     let full_share_at = measurement.now();
     measurement.run_for(1).await;
     let result = measurement.finish().await.assert_unharmed();
-    let results = result.assert_ejected_in_time(NEAREST, died_at, Some(restarted_at));
+    let results = result.assert_ejected(NEAREST, died_at, Some(restarted_at));
     let recovering_at = result.assert_recovered_without_probes(NEAREST, died_at, restarted_at);
     let first_share = result.traffic_share(NEAREST, recovering_at, recovering_at + Duration::from_secs(4));
     assert!(first_share <= 0.25, "a recovering cluster gets at most 20 % in the first 5 s: {first_share:.2}");
@@ -43,7 +43,7 @@ pub async fn all_processes_die(test: &TestMesh) -> Results {
 }
 
 pub async fn local_applications_die(test: &TestMesh) -> Results {
-    let measurement = Measurement::on(test, "reviews").await;
+    let measurement = Measurement::on(test, "reviews", RATE).await;
     let applications = test.applications(CLIENT_CLUSTER, "reviews");
     let applications: Vec<_> = applications.iter().map(String::as_str).collect();
     let first_died_at = measurement.now();
@@ -89,7 +89,7 @@ pub async fn local_applications_die(test: &TestMesh) -> Results {
 pub async fn fallback_cluster_dies(test: &TestMesh) -> Results {
     let applications = test.applications(CLIENT_CLUSTER, "reviews");
     let applications: Vec<_> = applications.iter().map(String::as_str).collect();
-    let measurement = Measurement::on(test, "reviews").await;
+    let measurement = Measurement::on(test, "reviews", RATE).await;
     test.mesh.kill(CLIENT_CLUSTER, &applications).await;
     test.mesh.kill(NEAREST, &["reviews-v3-a.app"]).await;
     eventually("the fallback cluster serves all requests", TIMEOUT, || async {
@@ -116,7 +116,7 @@ pub async fn fallback_cluster_dies(test: &TestMesh) -> Results {
     test.mesh.wait_for_health(CLIENT_CLUSTER, FALLBACK, "dead", TIMEOUT).await;
     measurement.run_for(2).await;
     let result = measurement.finish().await.assert_unharmed();
-    let results = result.assert_ejected_in_time(FALLBACK, died_at, None);
+    let results = result.assert_ejected(FALLBACK, died_at, None);
     test.mesh.start(FALLBACK, &[]);
     test.mesh.start(CLIENT_CLUSTER, &applications);
     results
@@ -128,6 +128,7 @@ pub async fn restart_without_endpoints(test: &TestMesh) -> Results {
     let measurement = Measurement::ratings(test).await;
     let died_at = measurement.now();
     test.mesh.kill(NEAREST, &[]).await;
+    let killed_at = measurement.now();
     test.mesh.wait_for_health(CLIENT_CLUSTER, NEAREST, "dead", TIMEOUT).await;
     let processes = test.mesh.supervisor.processes();
     let other_processes: Vec<_> = processes
@@ -146,7 +147,7 @@ pub async fn restart_without_endpoints(test: &TestMesh) -> Results {
     test.wait_until_served_by(NEAREST, 1.0).await;
     measurement.run_for(1).await;
     let result = measurement.finish().await.assert_unharmed();
-    let early_share = result.traffic_share(NEAREST, died_at + MAX_SEND_AFTER_FAILURE, recovered_at);
+    let early_share = result.traffic_share(NEAREST, killed_at, recovered_at);
     assert!(early_share.abs() < f64::EPSILON, "the cluster got {early_share:.3} of the requests without endpoints");
     result.results_for(NEAREST, died_at, Some(recovered_at))
 }
@@ -170,13 +171,8 @@ pub async fn machine_stalls(test: &TestMesh) -> Results {
     let result = measurement.finish().await;
     let results = result.results_for(NEAREST, stalled_at, None);
     assert_eq!(results.failed, 0, "{:?}", result.samples.iter().find(|sample| sample.is_failure()));
-    let limit = Duration::from_secs(1) + results.control_latency.max(Duration::from_secs(3));
-    assert!(
-        results.max_latency < limit,
-        "slowest {:?}, of the control {:?}",
-        results.max_latency,
-        results.control_latency
-    );
+    // The load of the stalled second is worked off for up to three seconds, also if the control load is done sooner.
+    timing::report("slowest request", results.max_latency, results.control_latency.max(Duration::from_secs(3)));
     for other in [NEAREST, FALLBACK] {
         let status = test.mesh.cluster_status(CLIENT_CLUSTER, other).await.expect("control responds");
         assert_eq!(status["standing"], "alive", "a stall is no failure: {status}");

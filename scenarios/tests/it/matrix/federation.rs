@@ -11,11 +11,8 @@ use crate::{
         scenario::Results,
         test_mesh::{CLIENT_CLUSTER, FALLBACK, NEAREST, TIMEOUT, TestMesh, WITNESS},
     },
-    support::eventually,
+    support::{eventually, timing},
 };
-
-/// Maximum delay until the status shows the failure; an unoptimised build notices a closed feed later.
-const MAX_STATUS_DELAY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 15 } else { 5 });
 
 fn assert_no_traffic_moved(result: &MeasurementResult) {
     let changes = result.cluster_changes(Duration::ZERO);
@@ -41,7 +38,7 @@ async fn control_unreachable_for(test: &TestMesh, seconds: u32) -> Results {
     test.mesh.start(NEAREST, &["control", "federation"]);
     test.mesh.wait_for_health(CLIENT_CLUSTER, NEAREST, "alive", TIMEOUT).await;
     let result = measurement.finish().await.assert_unharmed();
-    assert!(shown_after < MAX_STATUS_DELAY + result.stall, "reported as blind after {shown_after:?}");
+    timing::report("status of a lost control", shown_after, result.stall);
     assert_no_traffic_moved(&result);
     Results {
         note: format!("reported as blind after {:.1} s, no traffic moved", shown_after.as_secs_f64()),
@@ -158,5 +155,5 @@ pub async fn no_members(test: &TestMesh) -> Results {
     test.wait_until_served_by(NEAREST, 1.0).await;
     let result = measurement.finish().await.assert_unharmed();
     let note = "without members, a cluster whose gateway failed was ejected".into();
-    Results { note, ..result.assert_ejected_in_time(NEAREST, died_at, Some(restarted_at)) }
+    Results { note, ..result.assert_ejected(NEAREST, died_at, Some(restarted_at)) }
 }

@@ -8,21 +8,23 @@ use serde_json::json;
 
 use crate::{
     matrix::{
-        measurement::{Measurement, RATE},
+        measurement::Measurement,
         scenario::Results,
         test_mesh::{FALLBACK, NEAREST, TIMEOUT, TestMesh},
     },
-    support::eventually,
+    support::{eventually, load},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
+/// Requests per second. These rows compare shares of a few seconds, which chance would decide at a lower rate.
+const RATE: u32 = if cfg!(debug_assertions) { 100 } else { load::RATE };
 /// Declined requests would leave a cluster before any limit is reached. These rows are about the limits alone.
 const NO_SPILLING: &str = "  spill: Never\n";
 
 /// Traffic leaves in proportion to the unhealthy endpoints. With a limit on the fallback cluster, the excess stays.
 pub async fn partly_unready(test: &TestMesh) -> Results {
     let limit = f64::from(RATE) * 0.3;
-    let measurement = Measurement::ratings(test).await;
+    let measurement = Measurement::on(test, "ratings", RATE).await;
     let unready = ["ratings-more-1.app", "ratings-more-2.app"];
     test.mesh.kill(NEAREST, &unready).await;
     // One third of the endpoints is healthy; 70 % would be sufficient.
@@ -119,7 +121,7 @@ pub async fn errors(test: &TestMesh) -> Results {
         &format!("{NO_SPILLING}  leave: {{errorRate: {{above: 0.3, below: 0.1, over: 4s}}}}\n"),
     )
     .await;
-    let measurement = Measurement::ratings(test).await;
+    let measurement = Measurement::on(test, "ratings", RATE).await;
     test.wait_until_served_by(NEAREST, 1.0).await;
     let event_at = measurement.now();
     set_error_share(0.5).await;
@@ -176,7 +178,7 @@ pub async fn slow(test: &TestMesh) -> Results {
         &format!("{NO_SPILLING}  leave: {{latency: {{above: {}ms, percentile: 50, over: 4s}}}}\n", delay_ms / 2),
     )
     .await;
-    let measurement = Measurement::ratings(test).await;
+    let measurement = Measurement::on(test, "ratings", RATE).await;
     test.wait_until_served_by(NEAREST, 1.0).await;
     let event_at = measurement.now();
     test.inject_fault(NEAREST, "ratings", json!({ "delayMs": delay_ms })).await;

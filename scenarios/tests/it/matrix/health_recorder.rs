@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{task::JoinHandle, time::Instant};
 
-/// Polling interval.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Polling interval. Only a benchmark needs exact times.
+const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(debug_assertions) { 250 } else { 50 });
 /// After an ejection, sidecars need this long to receive it, to finish their requests, and to report them.
 const SETTLE_TIME: Duration = Duration::from_millis(if cfg!(debug_assertions) { 4_000 } else { 1_500 });
 

@@ -50,7 +50,7 @@ pub async fn outage(test: &TestMesh) -> Results {
     let note = connections.assert_alive().await;
     test.wait_until_served_by(NEAREST, 1.0).await;
     let result = measurement.finish().await.assert_unharmed();
-    Results { note, ..result.assert_ejected_in_time(NEAREST, event_at, Some(healed_at)) }
+    Results { note, ..result.assert_ejected(NEAREST, event_at, Some(healed_at)) }
 }
 
 /// A stopped process. It continues when this is dropped, also if the scenario fails.
@@ -86,7 +86,7 @@ pub async fn frozen_gateway(test: &TestMesh) -> Results {
     let note = connections.assert_alive().await;
     test.wait_until_served_by(NEAREST, 1.0).await;
     let result = measurement.finish().await.assert_unharmed();
-    Results { note, ..result.assert_ejected_in_time(NEAREST, event_at, Some(thawed_at)) }
+    Results { note, ..result.assert_ejected(NEAREST, event_at, Some(thawed_at)) }
 }
 
 /// The round trip rises from 30 to 600 ms without loss. Requests have no other cluster, so they must wait.

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use isthmus_mesh::failover::{PATH_TIMEOUT, TICK};
 use tokio::time::Instant;
 
 use crate::{
@@ -14,26 +13,11 @@ use crate::{
     },
     support::{
         eventually,
-        load::{self, Load, Sample, Target, disturbed_time, max_latency},
-        url,
+        load::{self, CONTROL_RATE, Load, RATE, Sample, Target, disturbed_time, max_latency},
+        timing, url,
     },
 };
 
-/// Requests per second; an unoptimised build cannot handle more on two cores.
-pub const RATE: u32 = if cfg!(debug_assertions) { 100 } else { 500 };
-/// Maximum latency in addition to that of the control load. In an unoptimised build, handshakes and hops take about ten
-/// times as long.
-const MAX_LATENCY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 5 } else { 1 });
-/// After this time no request is sent to a failed cluster, ejected or not; the latency of the control load is added.
-pub const MAX_SEND_AFTER_FAILURE: Duration = Duration::from_secs(if cfg!(debug_assertions) { 8 } else { 2 });
-/// Gateways send a probe every 250 ms and miss its response after 400 ms. The path must be lost for [`LEAVE_AFTER`],
-/// and the ejection is decided at the next tick; then it is published and polled.
-const MAX_EJECTION_DELAY: Duration = Duration::from_millis(250 + 400)
-    .saturating_add(PATH_TIMEOUT)
-    .saturating_add(TICK)
-    .saturating_add(Duration::from_millis(if cfg!(debug_assertions) { 7_000 } else { 300 }));
-/// Maximum time from the end of a failure until traffic returns.
-const MAX_RECOVERY_DELAY: Duration = Duration::from_secs(if cfg!(debug_assertions) { 30 } else { 8 });
 /// Below this latency no request is affected by the start of the load; the warm-up is limited in time.
 const STEADY_LATENCY: Duration = Duration::from_millis(400);
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,23 +39,23 @@ pub struct MeasurementResult {
     pub health: HealthHistory,
     /// Maximum latency of the control load: how much the machine itself delays requests.
     pub stall: Duration,
+    rate: u32,
 }
 
 impl<'a> Measurement<'a> {
     /// Measures requests for ratings, which the client's cluster does not have.
     pub async fn ratings(test: &'a TestMesh) -> Self {
-        Self::on(test, "ratings").await
+        Self::on(test, "ratings", RATE).await
     }
 
-    /// Measures requests for a Bookinfo service.
-    pub async fn on(test: &'a TestMesh, service: &str) -> Self {
+    /// Measures requests for a Bookinfo service, of which it sends `rate` a second.
+    pub async fn on(test: &'a TestMesh, service: &str, rate: u32) -> Self {
         let start_load = |service: &str, rate| {
             let url = url(service, &format!("/{service}/0"));
             Load::start(Target { proxy: test.mesh.client_proxy(CLIENT_CLUSTER), url, rate })
         };
-        // Each request for reviews causes one for ratings, which costs an unoptimised build twice as much.
-        let rate = if cfg!(debug_assertions) && service == "reviews" { RATE / 2 } else { RATE };
-        let (load, control_load) = (start_load(service, rate), start_load("details", RATE / 10));
+        let load = start_load(service, rate);
+        let control_load = start_load("details", CONTROL_RATE);
         let gateway = test.mesh.gateway(CLIENT_CLUSTER, "gateway");
         let health = HealthRecorder::start(test.mesh.control(CLIENT_CLUSTER), gateway, Instant::now() - load.now());
         let mut measurement = Self { load, rate, control_load, health, test, measured_from: Duration::ZERO };
@@ -112,7 +96,7 @@ impl<'a> Measurement<'a> {
         samples.retain(|sample| sample.due >= self.measured_from);
         let health = self.health.finish();
         self.test.record_ejection(health.any_ejected());
-        MeasurementResult { samples, health, stall: max_latency(&control_load) }
+        MeasurementResult { samples, health, stall: max_latency(&control_load), rate: self.rate }
     }
 }
 
@@ -131,11 +115,10 @@ impl MeasurementResult {
         self
     }
 
-    /// Checks that no request failed and that latencies stayed within the limit.
+    /// Checks that no request failed, and reports the slowest one.
     pub fn assert_unharmed(self) -> Self {
         let result = self.assert_no_failures();
-        let (slowest, stall) = (max_latency(&result.samples), result.stall);
-        assert!(slowest < MAX_LATENCY + stall, "slowest {slowest:?}, of the control {stall:?}");
+        timing::report("slowest request", max_latency(&result.samples), result.stall);
         result
     }
 
@@ -168,36 +151,25 @@ impl MeasurementResult {
         }
     }
 
-    /// Like [`Self::results_for`], for a cluster whose path is lost: checks that both times are within their limits.
-    pub fn assert_ejected_in_time(&self, cluster: &str, event: Duration, end: Option<Duration>) -> Results {
+    /// Like [`Self::results_for`], for a cluster whose path is lost: checks that it was ejected, and reports when.
+    pub fn assert_ejected(&self, cluster: &str, event: Duration, end: Option<Duration>) -> Results {
         let results = self.results_for(cluster, event, end);
         assert!(
             self.health.last_sent_at(cluster, Duration::ZERO, event).is_some(),
-            "the cluster got no requests \
-                                                                                     before the event"
+            "the cluster got no requests before the event"
         );
-        let (last_sent_after, ejected_after) = (
-            results.last_sent_after.expect("the cluster got requests"),
-            results.ejected_after.expect("the cluster was ejected"),
-        );
-        assert!(
-            last_sent_after < MAX_SEND_AFTER_FAILURE + self.stall,
-            "requests were sent for {last_sent_after:?}; ejected after {ejected_after:?}"
-        );
-        assert!(
-            ejected_after < MAX_EJECTION_DELAY + self.stall,
-            "ejected after {ejected_after:?}; requests were sent for {last_sent_after:?}"
-        );
+        let last_sent_after = results.last_sent_after.expect("the cluster got requests");
+        timing::report("last request to a failed cluster", last_sent_after, self.stall);
+        timing::report("ejection", results.ejected_after.expect("the cluster was ejected"), self.stall);
         results
     }
 
-    /// Checks that traffic returned in time after the end of an event, without probe requests. Returns the time.
+    /// Checks that traffic returned after the end of an event, without probe requests. Returns the time.
     pub fn assert_recovered_without_probes(&self, cluster: &str, event: Duration, end: Duration) -> Duration {
         let polled_at = self.health.recovering_at(cluster, end).expect("the cluster recovered");
         // A response may show the return earlier than polling does.
         let recovered_at = self.first_response_from(cluster, end).map_or(polled_at, |first| first.min(polled_at));
-        let delay = recovered_at - end;
-        assert!(delay < MAX_RECOVERY_DELAY + self.stall, "traffic returned after {delay:?}");
+        timing::report("return of traffic", recovered_at - end, self.stall);
         self.health.assert_no_probe_requests(cluster, event, self.stall);
         recovered_at
     }
@@ -210,7 +182,7 @@ impl MeasurementResult {
 
     /// Number of requests that may have been answered by another cluster because the machine stalled.
     pub fn max_retried_elsewhere(&self) -> usize {
-        load::max_retried_elsewhere(self.stall, RATE)
+        load::max_retried_elsewhere(self.stall, self.rate)
     }
 
     /// Share of the requests between two times that the cluster answered.

@@ -4,18 +4,18 @@ use std::time::Duration;
 
 use isthmus_localmesh::{collector::StatusCollector, wan::settings::LinkChange};
 
-use crate::matrix::{
-    measurement::Measurement,
-    scenario::Results,
-    test_mesh::{CLIENT_CLUSTER, TIMEOUT, TestMesh},
+use crate::{
+    matrix::{
+        measurement::Measurement,
+        scenario::Results,
+        test_mesh::{CLIENT_CLUSTER, TIMEOUT, TestMesh},
+    },
+    support::timing,
 };
 
 /// The nearest cluster: 30 ms from us-west; the other one is 140 ms away.
 pub const NEAREST: &str = "us-east";
 pub const FALLBACK: &str = "eu-west";
-
-/// Maximum total time in which requests are disturbed.
-const MAX_DISTURBANCE: Duration = Duration::from_millis(if cfg!(debug_assertions) { 8_000 } else { 600 });
 
 /// All packets to and from the cluster are lost for 35 s, so no connection is closed.
 pub async fn all_packets_lost(test: &TestMesh) -> Results {
@@ -29,13 +29,9 @@ pub async fn all_packets_lost(test: &TestMesh) -> Results {
     test.mesh.heal();
     test.wait_until_served_by(NEAREST, 1.0).await;
     let result = measurement.finish().await.assert_unharmed();
-    let results = result.assert_ejected_in_time(NEAREST, event_at, Some(healed_at));
+    let results = result.assert_ejected(NEAREST, event_at, Some(healed_at));
     result.assert_recovered_without_probes(NEAREST, event_at, healed_at);
-    let (disturbed_time, control) = (results.disturbed_time, results.control_latency);
-    assert!(
-        disturbed_time < MAX_DISTURBANCE + control,
-        "disturbed for {disturbed_time:?}, slowest of the control {control:?}"
-    );
+    timing::report("disturbed time", results.disturbed_time, result.stall);
     results
 }
 
@@ -55,7 +51,7 @@ pub async fn cut_between_two(test: &TestMesh) -> Results {
     let result = measurement.finish().await.assert_unharmed();
     Results {
         note: format!("both clusters report {reason:?}"),
-        ..result.assert_ejected_in_time(NEAREST, event_at, Some(healed_at))
+        ..result.assert_ejected(NEAREST, event_at, Some(healed_at))
     }
 }
 
@@ -102,7 +98,7 @@ pub async fn cut_one_way(test: &TestMesh) -> Results {
     let healed_at = measurement.now();
     test.mesh.heal();
     test.wait_until_served_by(NEAREST, 1.0).await;
-    measurement.finish().await.assert_unharmed().assert_ejected_in_time(NEAREST, event_at, Some(healed_at))
+    measurement.finish().await.assert_unharmed().assert_ejected(NEAREST, event_at, Some(healed_at))
 }
 
 /// The link fails for 3 s and works for 3 s, five times: traffic moves away and back at most once.

@@ -18,6 +18,12 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{net::TcpStream, task::JoinHandle};
 
+/// Requests per second during a failure. A test needs only some requests in each phase, while a benchmark, which is a
+/// release build, measures under load.
+pub const RATE: u32 = if cfg!(debug_assertions) { 25 } else { 500 };
+/// Requests per second of the control load, which calls a local service and so shows stalls of the machine.
+pub const CONTROL_RATE: u32 = if cfg!(debug_assertions) { 10 } else { 50 };
+
 /// Result of one request.
 #[derive(Clone, Debug)]
 pub struct Sample {

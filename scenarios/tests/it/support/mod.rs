@@ -5,6 +5,7 @@
 pub mod load;
 mod process_usage;
 pub mod prometheus;
+pub mod timing;
 
 use std::{
     future::Future,
@@ -30,6 +31,10 @@ use serde_json::Value;
 
 /// A new mesh or service responds within this time, also on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(90);
+/// The pauses between two checks grow, so that a test that waits leaves the cores to others. Benchmarks take their times
+/// from these checks, so their pauses stay short.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = if cfg!(debug_assertions) { Duration::from_millis(250) } else { FIRST_PAUSE };
 
 /// The binary under test: `ISTHMUS_BIN`, or the one of this build, which is built if necessary.
 pub fn binary() -> PathBuf {
@@ -39,7 +44,8 @@ pub fn binary() -> PathBuf {
 
 fn build() -> PathBuf {
     let mut command = Command::new(env!("CARGO"));
-    command.args(["build", "--quiet", "--package", "isthmus", "--bins"]);
+    // With the whole workspace, the libraries keep the features with which the test was built, and are not built again.
+    command.args(["build", "--quiet", "--workspace", "--bin", "isthmus", "--bin", "isthmus-proxy"]);
     let test_binary = std::env::current_exe().expect("the path of the test");
     let profile = test_binary.parent().and_then(Path::parent).expect("target/<profile>/deps/<test>").to_owned();
     if profile.ends_with("release") {
@@ -271,6 +277,15 @@ impl RunningMesh {
     }
 }
 
+/// Removes the applications that a test does not call, because idle processes cost CPU time too. The clients stay. A mesh
+/// needs details or reviews to start.
+pub fn with_only(mut plan: Plan, applications: &[&str]) -> Plan {
+    for cluster in &mut plan.clusters {
+        cluster.workloads.retain(|workload| workload.app.as_deref().is_none_or(|app| applications.contains(&app)));
+    }
+    plan
+}
+
 /// Content of a log file; empty if it does not exist.
 pub fn read_lossy(file: &Path) -> String {
     String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).into_owned()
@@ -288,12 +303,14 @@ where
     F: Future<Output = anyhow::Result<()>>,
 {
     let until = Instant::now() + limit;
+    let mut pause = FIRST_PAUSE;
     loop {
         match check().await {
             Ok(()) => return,
             Err(reason) if Instant::now() > until => panic!("timeout after {limit:?}: {what}: {reason:#}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            Err(_) => tokio::time::sleep(pause).await,
         }
+        pause = (2 * pause).min(LONGEST_PAUSE);
     }
 }
 

@@ -152,10 +152,13 @@ fn packets_arrive_with_the_configured_delay() {
     let delay = 100 * MS;
     let delay_us = delay.as_micros().try_into().unwrap();
     clusters.change(None, LinkChange { delay_us: Some(delay_us), ..LinkChange::default() });
-    // A busy machine only ever adds time, so the fastest round trip is the one that shows the delay of the router.
-    let fastest = clusters.round_trips(10).into_iter().min().unwrap();
-    assert!(fastest >= 2 * delay, "a packet is early: {fastest:?}");
-    assert!(fastest < 2 * delay + delay / 2, "every packet is late: {fastest:?}");
+    // A busy machine only ever adds time, so the test goes on until one round trip shows the delay of the router alone.
+    let are_all_late = || {
+        let fastest = clusters.round_trips(10).into_iter().min().unwrap();
+        assert!(fastest >= 2 * delay, "a packet is early: {fastest:?}");
+        fastest >= 2 * delay + delay / 2
+    };
+    wait_while(are_all_late, "every packet is late");
 }
 
 #[test]
