@@ -1,39 +1,43 @@
 //! Tests of the commands for failover and operations, in a running mesh of three clusters.
 
 mod dashboard;
+mod drills;
 mod switchover;
 
-use crate::support;
-use std::{
-    io::{Read, Write},
-    net::TcpStream,
-    process::Output,
-};
+use std::process::Output;
 
 use crate::support::{TestMesh, eventually};
-use rustix::process::Signal;
 use serde_json::Value;
 
 const DRAIN: &[&str] = &["cluster", "drain", "us-west", "--over", "0s", "--for", "2h", "--reason", "a new kernel"];
 
-#[test]
-fn operations_are_started_shown_and_cancelled() {
-    let mesh = TestMesh::new(164);
+/// Starts three clusters, and returns them with the output of `isthmus up`.
+fn start_mesh(number: u8) -> (TestMesh, String) {
+    let mesh = TestMesh::new(number);
     let output = mesh.run_ok(&["up", "--clusters", "3", "--no-ingress", "--detach"]);
     assert!(output.contains("isthmus failover status"), "{output}");
-    eventually("us-east uses its local reviews and knows the other clusters", || {
-        check_cluster_in_use(&mesh, "us-east", "us-east", 3)
-    });
+    for cluster in ["us-east", "us-west", "eu-west"] {
+        eventually("each cluster uses its local reviews and knows the other clusters", || {
+            check_cluster_in_use(&mesh, cluster, cluster, 3)
+        });
+    }
+    (mesh, output)
+}
+
+#[test]
+fn operations_are_started_shown_and_cancelled() {
+    let (mesh, _) = start_mesh(221);
     invalid_requests_are_rejected_with_a_remedy(&mesh);
     simulation_predicts_losses(&mesh);
     drain_is_active_and_shown_in_every_cluster(&mesh);
     simulation_matches_a_drain(&mesh);
-    drain_is_cancelled_in_its_origin_cluster(&mesh);
     service_is_evacuated_pinned_and_restored(&mesh);
-    drill_reports_and_leaves_no_operation(&mesh);
-    dashboard::is_served_and_acts(&mesh, &output);
-    drill_is_aborted_when_an_objective_is_missed(&mesh);
-    drill_is_aborted_when_requests_fail(&mesh);
+}
+
+#[test]
+fn operations_follow_the_operators_and_need_neither_a_quorum_nor_all_controls() {
+    let (mesh, _) = start_mesh(224);
+    drain_is_cancelled_in_its_origin_cluster(&mesh);
     without_quorum_remaining_clusters_are_named(&mesh);
     operator_cluster_is_preferred(&mesh);
     unreachable_control_is_named(&mesh);
@@ -278,85 +282,11 @@ fn service_is_evacuated_pinned_and_restored(mesh: &TestMesh) {
     assert!(mesh.run_ok(&["service", "unpin", "reviews.bookinfo"]).contains("pin of bookinfo/reviews cancelled in "));
 }
 
-fn drill_reports_and_leaves_no_operation(mesh: &TestMesh) {
-    eventually("us-west uses its local reviews after the pin", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
-    let report = json(mesh, &["failover", "drill", "us-west", "--for", "10s", "--reason", "practice"]);
-    assert_eq!((&report["end"]["how"], &report["cluster"]), (&"over".into(), &"us-west".into()), "{report}");
-    let us_west = report["importers"].as_array().unwrap().iter().find(|row| row["importer"] == "us-west").unwrap();
-    assert!(us_west["move_took_seconds"].as_f64().is_some_and(|seconds| seconds < 10.0), "{report}");
-    eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
-    let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
-    drill.wait_for_line("services moved");
-    drill.signal(Signal::INT);
-    let (has_succeeded, output) = drill.wait();
-    assert!(has_succeeded, "{output}");
-    assert_contains(
-        &output,
-        &["drill of us-west, started in us-east by ", "press Ctrl-C", "stopped by Ctrl-C", "SLOWEST P90"],
-    );
-    assert_contains(&output, &["bookinfo/details", "did not move"]);
-    wait_for_no_operations(mesh);
-    let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
-    drill.wait_for_line("services moved");
-    let output = mesh.run_ok(&["cluster", "undrain", "us-west", "--reason", "enough"]);
-    assert_cancelled(&output, "drill of us-west", "us-east");
-    let (has_succeeded, output) = drill.wait();
-    assert!(has_succeeded && output.contains("cancelled by another command"), "{output}");
-    wait_for_no_operations(mesh);
-}
-
 fn wait_for_no_operations(mesh: &TestMesh) {
     eventually("no operation is active", || {
         let output = mesh.run_ok(&["failover", "operations"]);
         if output == "no active operations\n" { Ok(()) } else { Err(output) }
     });
-}
-
-/// Sends requests from a client in us-west to the service echo, which responds with this status.
-fn send(path: &str, status: u16, count: usize) {
-    for _ in 0..count {
-        let mut proxy = TcpStream::connect("127.165.11.1:15080").unwrap();
-        let host = "echo.bookinfo.svc.clusterset.local:9080";
-        write!(proxy, "GET http://{host}{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
-        let mut response = String::new();
-        proxy.read_to_string(&mut response).unwrap();
-        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
-    }
-}
-
-fn drill_is_aborted_when_an_objective_is_missed(mesh: &TestMesh) {
-    let file = support::config(&mesh.state(), "us-east").join("echo.yaml");
-    let objective = "metadata:\n  annotations: {isthmus.dev/slo-latency: 99% within 1s}\n";
-    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replacen("metadata:\n", objective, 1)).unwrap();
-    dashboard::wait_for_objective_of_echo();
-    let slow_requests =
-        || std::thread::scope(|scope| (0..20).for_each(|_| drop(scope.spawn(|| send("/delay/1050", 200, 1)))));
-    assert_contains(&aborted_drill(mesh, "2h", slow_requests), &["bookinfo/echo: the burn rate of the objective"]);
-}
-
-fn drill_is_aborted_when_requests_fail(mesh: &TestMesh) {
-    assert_contains(&aborted_drill(mesh, "1h", || send("/status/500", 500, 1)), &["of requests fail, 0.0 % before"]);
-}
-
-/// Repeats `harm` until us-west stops a drill. Returns the output of the command.
-fn aborted_drill(mesh: &TestMesh, duration: &str, harm: fn()) -> String {
-    send("/status/200", 200, 40);
-    let last_stop = || last_event(mesh, "us-west", "stopped", "drill of eu-west").ok();
-    let earlier_stop = last_stop();
-    let drill = mesh.start(&["failover", "drill", "eu-west", "--for", duration]);
-    // Only requests after the start of the drill in us-west count.
-    eventually("the drill has started in us-west", || {
-        last_event(mesh, "us-west", &format!("started for {duration}"), "drill of eu-west").map(drop)
-    });
-    eventually("us-west has stopped the drill", || {
-        harm();
-        if last_stop() == earlier_stop { Err("it goes on".into()) } else { Ok(()) }
-    });
-    let (has_succeeded, output) = drill.wait();
-    assert!(!has_succeeded, "{output}");
-    assert_contains(&output, &["STOPPED because of us-west: ", "the drill of eu-west was stopped"]);
-    wait_for_no_operations(mesh);
-    output
 }
 
 fn without_quorum_remaining_clusters_are_named(mesh: &TestMesh) {

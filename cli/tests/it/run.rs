@@ -177,6 +177,10 @@ fn without_nftables_a_program_gets_proxy_variables_and_forwarded_ports() {
         start(run(&format!("--forward {port}:{host}:80 sh -c 'echo proxy is $http_proxy; sleep 600'")), "proxy is");
     for call in [format!("curl -fsS http://127.0.0.1:{port}/"), format!("curl -fsS -x {} {host}", last_word(&client))] {
         assert!(succeed(shell(&mesh, &call)).contains("network.py"));
+        if !rustix::process::geteuid().is_root() {
+            eprintln!("SKIPPED: only root can send a request as another user");
+            continue;
+        }
         let of_other_user = shell(&mesh, &format!("setpriv --reuid 65534 {call}")).output().unwrap();
         assert!(!of_other_user.status.success() && of_other_user.stderr.starts_with(b"curl:"), "{of_other_user:?}");
     }

@@ -168,9 +168,12 @@ pub fn kill(pid: u32, signal: Signal) {
 /// Repeats a check until it succeeds.
 pub fn eventually(expectation: &str, mut check: impl FnMut() -> Result<(), String>) {
     let deadline = Instant::now() + TIMEOUT;
+    let mut pause = Duration::from_millis(50);
     while let Err(reason) = check() {
         assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {expectation}: {reason}");
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(pause);
+        // Most checks start a program. The pauses grow, so that a test that waits leaves the cores to others.
+        pause = (2 * pause).min(Duration::from_millis(500));
     }
 }
 

@@ -5,13 +5,15 @@ use std::{os::unix::process::CommandExt, process::Command};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::support::{TestMesh, eventually};
+use crate::support::{TestMesh, eventually};
 
 const EAST: &str = "http://127.164.1.1:15070/";
 const WEST: &str = "http://127.165.1.1:15070/";
 const NOBODY: u32 = 65_534;
 
-pub fn is_served_and_acts(mesh: &TestMesh, output_of_up: &str) {
+#[test]
+fn the_dashboard_is_served_and_acts() {
+    let (mesh, output_of_up) = &super::start_mesh(164);
     assert!(output_of_up.contains(EAST), "{output_of_up}");
     assert_eq!(mesh.run_ok(&["dashboard", "--no-browser", "--at", "us-west"]).trim(), WEST);
     page_is_compressed_and_cached();
@@ -28,9 +30,9 @@ pub fn is_served_and_acts(mesh: &TestMesh, output_of_up: &str) {
     assert!(relay.wait().0);
 }
 
-pub fn wait_for_objective_of_echo() {
-    eventually("us-west shows the objective", || {
-        let service = text(&mut curl(&format!("{WEST}api/v1/services/bookinfo/echo")));
+pub fn wait_for_objective_of_echo(base: &str) {
+    eventually("the dashboard shows the objective", || {
+        let service = text(&mut curl(&format!("{base}api/v1/services/bookinfo/echo")));
         if service.contains("threshold_ms") { Ok(()) } else { Err(service) }
     });
 }

@@ -1,0 +1,100 @@
+//! `isthmus failover drill`: how a drill ends, and what it reports.
+
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+};
+
+use rustix::process::Signal;
+
+use super::{
+    assert_cancelled, assert_contains, check_cluster_in_use, dashboard, json, last_event, start_mesh,
+    wait_for_no_operations,
+};
+use crate::support::{self, TestMesh, eventually};
+
+#[test]
+fn a_drill_ends_after_its_time_or_on_request() {
+    let (mesh, _) = start_mesh(227);
+    drill_reports_and_leaves_no_operation(&mesh);
+}
+
+#[test]
+fn a_drill_that_does_harm_is_aborted() {
+    let (mesh, _) = start_mesh(230);
+    drill_is_aborted_when_an_objective_is_missed(&mesh);
+    drill_is_aborted_when_requests_fail(&mesh);
+}
+
+fn drill_reports_and_leaves_no_operation(mesh: &TestMesh) {
+    let report = json(mesh, &["failover", "drill", "us-west", "--for", "10s", "--reason", "practice"]);
+    assert_eq!((&report["end"]["how"], &report["cluster"]), (&"over".into(), &"us-west".into()), "{report}");
+    let us_west = report["importers"].as_array().unwrap().iter().find(|row| row["importer"] == "us-west").unwrap();
+    assert!(us_west["move_took_seconds"].is_number(), "{report}");
+    eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
+    let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
+    drill.wait_for_line("services moved");
+    drill.signal(Signal::INT);
+    let (has_succeeded, output) = drill.wait();
+    assert!(has_succeeded, "{output}");
+    assert_contains(
+        &output,
+        &["drill of us-west, started in us-east by ", "press Ctrl-C", "stopped by Ctrl-C", "SLOWEST P90"],
+    );
+    assert_contains(&output, &["bookinfo/details", "did not move"]);
+    wait_for_no_operations(mesh);
+    let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
+    drill.wait_for_line("services moved");
+    let output = mesh.run_ok(&["cluster", "undrain", "us-west", "--reason", "enough"]);
+    assert_cancelled(&output, "drill of us-west", "us-east");
+    let (has_succeeded, output) = drill.wait();
+    assert!(has_succeeded && output.contains("cancelled by another command"), "{output}");
+    wait_for_no_operations(mesh);
+}
+
+/// Sends requests from a client in us-west to the service echo, which responds with this status.
+fn send(path: &str, status: u16, count: usize) {
+    for _ in 0..count {
+        let mut proxy = TcpStream::connect("127.231.11.1:15080").unwrap();
+        let host = "echo.bookinfo.svc.clusterset.local:9080";
+        write!(proxy, "GET http://{host}{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+        let mut response = String::new();
+        proxy.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
+    }
+}
+
+fn drill_is_aborted_when_an_objective_is_missed(mesh: &TestMesh) {
+    let file = support::config(&mesh.state(), "us-east").join("echo.yaml");
+    let objective = "metadata:\n  annotations: {isthmus.dev/slo-latency: 99% within 1s}\n";
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replacen("metadata:\n", objective, 1)).unwrap();
+    dashboard::wait_for_objective_of_echo("http://127.231.1.1:15070/");
+    let slow_requests =
+        || std::thread::scope(|scope| (0..20).for_each(|_| drop(scope.spawn(|| send("/delay/1050", 200, 1)))));
+    assert_contains(&aborted_drill(mesh, "2h", slow_requests), &["bookinfo/echo: the burn rate of the objective"]);
+}
+
+fn drill_is_aborted_when_requests_fail(mesh: &TestMesh) {
+    assert_contains(&aborted_drill(mesh, "1h", || send("/status/500", 500, 5)), &["of requests fail, 0.0 % before"]);
+}
+
+/// Repeats `harm` until us-west stops a drill. Returns the output of the command.
+fn aborted_drill(mesh: &TestMesh, duration: &str, harm: fn()) -> String {
+    send("/status/200", 200, 40);
+    let last_stop = || last_event(mesh, "us-west", "stopped", "drill of eu-west").ok();
+    let earlier_stop = last_stop();
+    let drill = mesh.start(&["failover", "drill", "eu-west", "--for", duration]);
+    // Only requests after the start of the drill in us-west count.
+    eventually("the drill has started in us-west", || {
+        last_event(mesh, "us-west", &format!("started for {duration}"), "drill of eu-west").map(drop)
+    });
+    eventually("us-west has stopped the drill", || {
+        harm();
+        if last_stop() == earlier_stop { Err("it goes on".into()) } else { Ok(()) }
+    });
+    let (has_succeeded, output) = drill.wait();
+    assert!(!has_succeeded, "{output}");
+    assert_contains(&output, &["STOPPED because of us-west: ", "the drill of eu-west was stopped"]);
+    wait_for_no_operations(mesh);
+    output
+}
