@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{RunningMesh, url};
+use crate::support::{RunningMesh, url, with_only};
 use go_tools::GoTools;
 use isthmus_localmesh::plan::bookinfo;
 use tokio::process::Command;
@@ -26,8 +26,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_suites_pass_inside_a_cluster_and_across_clusters() {
-    let tools = go_tools::build();
-    let mesh = RunningMesh::start_plan(bookinfo::plan(2, 84).expect("the demo's plan")).await;
+    let tools = go_tools::find();
+    let plan = bookinfo::plan(2, 84).expect("the demo's plan");
+    let mesh = RunningMesh::start_plan(with_only(plan, &["echo", "reviews"])).await;
     let cluster = mesh.cluster("us-east");
     let server = cluster.address_of(cluster.workload("echo").expect("the demo has it"));
     let _grpc_server = grpc::start_server(&tools, SocketAddr::new(server, GRPC_PORT)).await;
