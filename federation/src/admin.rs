@@ -266,6 +266,8 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
                 "cluster": record.cluster, "trust_domain": record.trust_domain, "addresses": peer.addresses,
                 "raft_id": record.raft_id, "operator": record.operator, "ejected": record.ejected,
                 "issuer": record.issuer, "excluded": member.exclusion_of(&record.cluster),
+                "declines_vote": member.store.declines_vote(&record.cluster),
+                "leaving": member.is_leaving(&record.cluster),
                 "applied": peer.applied, "lag": peer.lag, "carrier": text(peer.carrier),
                 "round_trip_us": peer.round_trip_us, "dial_error": text(peer.dial_error), "problem": text(peer.problem),
             })

@@ -5,11 +5,13 @@
 //! | --- | --- |
 //! | `plan` | pure: which objects are deleted, and in which order |
 //! | `leftovers` | pure: which objects are left, and why |
-//! | `membership` | hands over the vote first |
+//! | `membership` | hands over the vote and the administering role first |
+//! | `successor` | pure: which cluster gets that role |
 
 mod leftovers;
 mod membership;
 mod plan;
+mod successor;
 
 use std::io::IsTerminal;
 

@@ -45,7 +45,7 @@ impl Member {
         Ok(is_heard)
     }
 
-    pub(super) fn is_leaving(&self, cluster: &str) -> bool {
+    pub(crate) fn is_leaving(&self, cluster: &str) -> bool {
         self.with_state(|state| state.is_leaving(cluster)).unwrap_or(false)
     }
 }
