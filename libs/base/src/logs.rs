@@ -1,6 +1,8 @@
 //! Writes logs to standard error, one line an event. The level can be changed while the process runs.
 
 mod filter;
+mod moves;
+mod old_names;
 
 use std::{
     io::{self, Write},

@@ -2,10 +2,8 @@
 
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
-/// Crates that had another name in an earlier release. Filters that name them still work.
-const RENAMED_CRATES: [(&str, &str); 1] = [("isthmus_scenarios", "isthmus_localmesh")];
-/// Crates that re-export the modules of another crate. A directive for the first crate applies to the second too.
-const REEXPORTING_CRATES: [(&str, &str); 1] = [("isthmus_runtime", "isthmus_base")];
+use super::old_names;
+
 /// Libraries that log during normal operation, with the levels that they get in place of `error`, `warn` and `info`.
 const NOISY_LIBRARIES: [(&str, LevelFilter); 3] = [
     // It logs routine steps of the leader, and warns about every peer that is not up yet. The member logs a lost quorum.
@@ -26,14 +24,10 @@ pub(super) struct Filter {
 impl Filter {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let invalid = |error| format!("{text:?} is not a log filter: {error}");
-        let renamed = RENAMED_CRATES.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
-        let shown = EnvFilter::try_new(renamed).map_err(invalid)?.to_string();
+        let shown = EnvFilter::try_new(text).map_err(invalid)?.to_string();
         let given: Vec<_> = shown.split(',').collect();
         let mut directives = for_noisy_libraries(&given);
-        for (outer, inner) in REEXPORTING_CRATES {
-            let rests = given.iter().filter_map(|directive| directive.strip_prefix(outer));
-            directives.extend(rests.map(|rest| format!("{inner}{rest}")));
-        }
+        directives.extend(old_names::translate(&given));
         // Of two directives for one target, the later one counts.
         directives.push(shown.clone());
         Ok(Self { shown, effective: EnvFilter::try_new(directives.join(",")).map_err(invalid)? })
@@ -74,7 +68,14 @@ mod tests {
 
     #[test]
     fn a_filter_that_names_a_renamed_crate_sets_the_level_of_the_new_one() {
-        assert_eq!(effective("isthmus_scenarios=debug"), "isthmus_localmesh=debug");
+        assert!(effective("isthmus_scenarios=debug").contains("isthmus_localmesh=debug"));
+    }
+
+    #[test]
+    fn an_old_name_is_shown_as_given_and_applies_to_the_moved_module() {
+        let text = "isthmus_proxy::dns=debug";
+        assert_eq!(Filter::parse(text).unwrap().shown, text);
+        assert_eq!(effective(text), "isthmus_proxy::dns=debug,isthmus_proxy::outbound::dns=debug");
     }
 
     #[test]
