@@ -1,24 +1,27 @@
 //! Upgrades: this build opens what a released build stored, works beside it in one mesh, and keeps its commands and outputs.
 
+mod each;
 mod mixed;
 mod released;
 mod stored;
 
 use std::{
     collections::BTreeSet,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
 };
 
-use crate::support::{binary, eventually};
+use crate::support::{binary, eventually, load::get, url};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use each::test_each_release;
 use released::Release;
 use serde_json::Value;
 use stored::StoredMesh;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// Two cores cannot run two meshes at once.
+/// The meshes of different releases have the same addresses, and `cargo test` runs their tests in one process.
 static MESH_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 fn read_json(path: &Path) -> Value {
@@ -60,51 +63,51 @@ fn first_number(state: &Path) -> u64 {
     read_json(&state.join("mesh.json"))["plan"]["clusters"][0]["number"].as_u64().expect("the cluster has a number")
 }
 
-#[test]
-fn the_commands_and_options_of_every_release_are_accepted() {
-    for release in Release::all() {
-        if let Err(error) = check("commands", &[&release.data.join("commands.txt")]) {
-            panic!("{error}\nA renamed command or option keeps its old name as a hidden alias");
-        }
+test_each_release!(recorded, the_commands_and_options_of_a_release_are_accepted);
+
+async fn the_commands_and_options_of_a_release_are_accepted(release: &Release) {
+    if let Err(error) = check("commands", &[&release.data.join("commands.txt")]) {
+        panic!("{error}\nA renamed command or option keeps its old name as a hidden alias");
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_mesh_continues_from_the_state_of_a_released_build() {
-    let _alone = MESH_LOCK.lock().await;
-    for release in Release::all() {
-        println!("from release {}", release.name());
-        let state = release.state();
-        let identities_before = identities(&state);
-        let history_before = stored_history(&state);
+test_each_release!(recorded, a_mesh_continues_from_the_state_of_a_released_build);
 
-        let mesh = StoredMesh::start(&binary(), &state, first_number(&state)).await;
-        wait_for_policies(&mesh).await;
-        assert_history_has(&mesh, &history_before).await;
-        outputs_are_unchanged(&mesh, &release).await;
-        mesh.stop().await;
-        assert!(has_token(&state, "ap-south"), "the unused token of ap-south is gone from the log of us-east");
-        assert!(identities(&state) == identities_before, "the root, key or trust domain of a cluster has changed");
-    }
+async fn a_mesh_continues_from_the_state_of_a_released_build(release: &Release) {
+    let _alone = MESH_LOCK.lock().await;
+    let state = release.state();
+    let identities_before = identities(&state);
+    let history_before = stored_history(&state);
+
+    let mesh = StoredMesh::start(&binary(), &state, first_number(&state)).await;
+    wait_for_policies(&mesh).await;
+    assert_switchover_holds(&mesh, release).await;
+    assert_history_has(&mesh, &history_before).await;
+    outputs_are_unchanged(&mesh, release).await;
+    mesh.stop().await;
+    assert!(has_token(&state, "ap-south"), "the unused token of ap-south is gone from the log of us-east");
+    assert!(identities(&state) == identities_before, "the root, key or trust domain of a cluster has changed");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
-async fn a_drain_that_a_released_build_started_stays_in_force() {
-    let _alone = MESH_LOCK.lock().await;
-    for release in Release::all() {
-        println!("from release {}", release.name());
-        let state = release.state();
-        let number = first_number(&state);
-        drain_with_released_build(&release, number).await;
-        let history_before = stored_history(&state);
+test_each_release!(
+    recorded,
+    a_drain_that_a_released_build_started_stays_in_force,
+    ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"
+);
 
-        let mesh = StoredMesh::start(&binary(), &state, number).await;
-        wait_for_policies(&mesh).await;
-        wait_for_drain(&mesh).await;
-        assert_history_has(&mesh, &history_before).await;
-        mesh.stop().await;
-    }
+async fn a_drain_that_a_released_build_started_stays_in_force(release: &Release) {
+    let _alone = MESH_LOCK.lock().await;
+    let state = release.state();
+    let number = first_number(&state);
+    drain_with_released_build(release, number).await;
+    let history_before = stored_history(&state);
+
+    let mesh = StoredMesh::start(&binary(), &state, number).await;
+    wait_for_policies(&mesh).await;
+    assert_switchover_holds(&mesh, release).await;
+    wait_for_drain(&mesh).await;
+    assert_history_has(&mesh, &history_before).await;
+    mesh.stop().await;
 }
 
 /// Returns the events that the control plane of us-east has stored.
@@ -161,6 +164,36 @@ async fn wait_for_policies(mesh: &StoredMesh) {
         Ok(())
     })
     .await;
+}
+
+/// In the stored state, `ratings` has `singleActive` and was switched to eu-west. A build that lost the switchover would
+/// return to us-east, the policy's `initialCluster`.
+async fn assert_switchover_holds(mesh: &StoredMesh, release: &Release) {
+    // Earlier releases have no `singleActive`.
+    if !release.is_at_least("0.4.0") {
+        return;
+    }
+    eventually("eu-west is the active cluster of ratings for all three clusters", TIMEOUT, || async {
+        let status = mesh.json("failover status").await?;
+        let rows = status["rows"].as_array().into_iter().flatten();
+        let rows: Vec<_> = rows.filter(|row| row["service"] == "bookinfo/ratings").collect();
+        let is_active = rows.iter().all(|row| row["in_use"] == "eu-west" && row["tier"] == "active");
+        anyhow::ensure!(rows.len() == 3 && is_active, "{rows:?}");
+        Ok(())
+    })
+    .await;
+    let first = u8::try_from(first_number(&release.state())).expect("the number is a byte of an address");
+    for number in first..first + 3 {
+        let client_proxy = SocketAddr::from(([127, number, 11, 1], 15080));
+        eventually("ratings is served", TIMEOUT, || async {
+            let got = get(client_proxy, &url("ratings", "/ratings/0")).await?;
+            anyhow::ensure!(got.status == 200, "{got:?}");
+            // A single answer of the standby is a failure, so it gets no second attempt.
+            assert_eq!(got.cluster, "eu-west", "a standby has served the client at {client_proxy}");
+            Ok(())
+        })
+        .await;
+    }
 }
 
 /// Compares the keys of `-o json` and the metrics with the list of the release, which was recorded during a drain.

@@ -1,12 +1,12 @@
 //! One mesh with two releases, as during an upgrade that takes one cluster after the other.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use isthmus_client::admin;
 use isthmus_localmesh::plan::bookinfo;
 use tokio::process::Command;
 
-use super::{MESH_LOCK, TIMEOUT, released::Release};
+use super::{MESH_LOCK, TIMEOUT, each::test_each_release, released::Release};
 use crate::{
     clusterset::{
         clients::resolve,
@@ -17,22 +17,26 @@ use crate::{
 
 const CLUSTERS: [&str; 3] = ["us-east", "us-west", "eu-west"];
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
-async fn a_cluster_of_a_released_build_works_beside_two_of_this_one() {
+test_each_release!(
+    supported,
+    a_cluster_of_a_released_build_works_beside_two_of_this_one,
+    ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"
+);
+
+async fn a_cluster_of_a_released_build_works_beside_two_of_this_one(release: &Release) {
     let _alone = MESH_LOCK.lock().await;
-    for release in Release::supported() {
-        works_together(&release, 74, &["us-west"]).await;
-    }
+    works_together(release, 74, &["us-west"]).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"]
-async fn two_clusters_of_a_released_build_work_beside_one_of_this() {
+test_each_release!(
+    supported,
+    two_clusters_of_a_released_build_work_beside_one_of_this,
+    ignore = "needs the binaries of earlier releases: ISTHMUS_RELEASES"
+);
+
+async fn two_clusters_of_a_released_build_work_beside_one_of_this(release: &Release) {
     let _alone = MESH_LOCK.lock().await;
-    for release in Release::supported() {
-        works_together(&release, 78, &["us-east", "eu-west"]).await;
-    }
+    works_together(release, 78, &["us-east", "eu-west"]).await;
 }
 
 /// Starts a mesh in which the clusters `released` run the release, and uses it as operators do.
@@ -81,7 +85,7 @@ async fn wait_until_served_by(mesh: &RunningMesh, client: &str, service: &str, c
     .await;
 }
 
-/// Release 0.2.0 knows neither pods nor UDP ports. It must still accept the export, and call it as a whole.
+/// The release must accept this build's export with pods and a UDP port, and call it as a whole.
 async fn a_headless_export_is_called_by_both_builds(mesh: &RunningMesh, released: &[&str]) {
     let current: Vec<_> = CLUSTERS.into_iter().filter(|cluster| !released.contains(cluster)).collect();
     let exporter = current[0];
@@ -129,7 +133,7 @@ async fn drain_applies_everywhere(mesh: &RunningMesh, at: &str, drained: &str, b
 async fn wait_for_drain(mesh: &RunningMesh, drained: &str, is_drained: bool) {
     let name = format!("drain-{drained}");
     for cluster in CLUSTERS {
-        eventually(&format!("{name} applies in {cluster}: {is_drained}"), Duration::from_secs(30), || async {
+        eventually(&format!("{name} applies in {cluster}: {is_drained}"), TIMEOUT, || async {
             let rows = admin::get_json(mesh.control(cluster), "/api/verbs").await?;
             let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == name.as_str());
             let is_active = row.is_some_and(|row| row["leaves"] == 0.0);

@@ -15,6 +15,25 @@ const COMMIT_DIGITS: usize = 7;
 /// A release works in one mesh with this many releases before it.
 const SUPPORTED_RELEASES: usize = 2;
 
+/// Returns the versions of all recorded releases, the oldest first.
+pub fn recorded() -> Vec<String> {
+    let entries = Path::new(DIRECTORY).join("data").read_dir().expect("the repository has the data of its releases");
+    let names = entries.map(|entry| entry.expect("the directory is readable").file_name());
+    let mut versions: Vec<_> = names.map(|name| name.to_string_lossy().into_owned()).collect();
+    versions.sort_by_key(|version| numbers(version));
+    versions
+}
+
+/// Returns the versions of the releases that work in one mesh with this build, the oldest first.
+pub fn supported() -> Vec<String> {
+    let mut versions = recorded();
+    versions.split_off(versions.len() - SUPPORTED_RELEASES)
+}
+
+fn numbers(version: &str) -> Vec<u32> {
+    version.split('.').map(|part| part.parse().expect("a version consists of numbers")).collect()
+}
+
 /// A release. Dropping it deletes the files that were unpacked from it.
 pub struct Release {
     /// The directory with the release's commit, its stored state, and its lists of commands and outputs.
@@ -23,25 +42,21 @@ pub struct Release {
 }
 
 impl Release {
-    /// Returns all releases, and never an empty list.
-    pub fn all() -> Vec<Self> {
-        let directory = Path::new(DIRECTORY).join("data");
-        let entries = std::fs::read_dir(&directory).expect("the repository has the data of its releases");
-        let mut versions: Vec<_> = entries.map(|entry| entry.expect("the directory is readable").path()).collect();
-        versions.sort();
-        assert!(!versions.is_empty(), "{} has no release", directory.display());
-        let release = |data: PathBuf| Self { data, unpacked: tempfile::tempdir().expect("a temporary directory") };
-        versions.into_iter().map(release).collect()
-    }
-
-    /// Returns the releases that work in one mesh with this build.
-    pub fn supported() -> Vec<Self> {
-        Self::all().into_iter().rev().take(SUPPORTED_RELEASES).collect()
+    /// Returns the recorded release with this version.
+    pub fn new(version: &str) -> Self {
+        let data = Path::new(DIRECTORY).join("data").join(version);
+        assert!(data.is_dir(), "release {version} is not recorded in {}", data.display());
+        Self { data, unpacked: tempfile::tempdir().expect("a temporary directory") }
     }
 
     /// The version of the release.
     pub fn name(&self) -> String {
         self.data.file_name().expect("the directory has a name").to_string_lossy().into_owned()
+    }
+
+    /// Returns true if this is the release with that version, or a later release.
+    pub fn is_at_least(&self, version: &str) -> bool {
+        numbers(&self.name()) >= numbers(version)
     }
 
     /// Returns the binary, which the first call unpacks.
