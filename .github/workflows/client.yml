@@ -31,6 +31,11 @@ jobs:
         with:
           python-version: "3.13"
       - run: rustup toolchain install 1.95 --profile minimal --no-self-update
+      # What is published is built without a cache; release.yml says why.
+      - uses: ./.github/actions/cache
+        if: inputs.profile != 'release'
+        with:
+          build: client
       # On Windows this must not run in Git's bash, whose `link` would hide that of Visual Studio.
       - run: python release/client --profile ${{ inputs.profile }}
       - uses: actions/upload-artifact@v4

@@ -19,7 +19,7 @@ jobs:
         include:
           - name: Format and lints
             sections: format clippy default-run rings python shell workflows links monitoring dashboard rustdoc dependencies
-          # This section runs ./test.sh, and then names the tests that passed only at a second attempt.
+          # This section runs ./test.sh --all.
           - name: Tests
             sections: tests
     runs-on: ubuntu-24.04
@@ -34,6 +34,10 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      # A pull request can read the cache of the nightly gate, which has the libraries for both tests and lints.
+      - uses: ./.github/actions/cache
+        with:
+          build: debug
       - name: Run the sections
         env:
           SECTIONS: ${{ matrix.sections }}

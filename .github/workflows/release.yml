@@ -1,5 +1,6 @@
 # Builds, tests and publishes the release of a tag vVERSION (docs/development/releases.md). Only the last job may write, and it
 # runs no code of the repository or of its dependencies.
+# It uses no cache: other workflows can write to caches, and the attestations say that the files come from this commit alone.
 name: Release
 
 on:
