@@ -1,4 +1,5 @@
-# Runs `.ci/run all` with the tests against earlier releases, every suite on Kubernetes, and what depends on other systems.
+# Runs the gate with more seeds and with earlier releases, and all that the gate leaves out: the suites of .ci/long, every suite
+# on Kubernetes, and what depends on other systems.
 name: Nightly
 
 on:
@@ -10,17 +11,15 @@ permissions:
   contents: read
 
 jobs:
-  all:
+  gate:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     container:
       # The scripts install their tools from Debian, and the image needs programs that were linked with Debian's glibc.
       image: rust:1.95-bookworm
-      # The test bed runs kubelets, which make namespaces and cgroups. containerd cannot stack its overlay on that of the
-      # container, so the test bed's state is in a volume.
-      options: --privileged --init --cgroupns=host --volume /var/lib/testbed
+      # Tests make network namespaces, and need an init process that reaps the daemons that they end.
+      options: --privileged --init
     env:
-      K8S_STATE: /var/lib/testbed
       ISTHMUS_SEEDS: 1000
       ISTHMUS_ADMIN_SEEDS: 40
       ISTHMUS_RELEASES: /var/cache/isthmus-releases
@@ -31,6 +30,9 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - uses: ./.github/actions/cache
+        with:
+          build: debug
       - name: Restore the binaries of earlier releases
         id: releases
         uses: actions/cache/restore@v4
@@ -47,7 +49,30 @@ jobs:
         with:
           path: ${{ env.ISTHMUS_RELEASES }}
           key: ${{ steps.releases.outputs.cache-primary-key }}
-      - run: .ci/run all
+      - run: .ci/run
+
+  # These suites judge times or use fixed addresses, so each gets a machine.
+  long:
+    name: ${{ matrix.suite }}
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [failover, outages, databases, diagnosis, instructions]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: rust:1.95-bookworm
+      # Emulated links need network namespaces and TUN devices.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - uses: ./.github/actions/cache
+        with:
+          build: ${{ matrix.suite == 'instructions' && 'kubernetes' || 'release' }}
+      - run: .ci/long ${{ matrix.suite }}
 
   # Each suite raises clusters of its own, so each gets a machine.
   kubernetes:
@@ -67,6 +92,8 @@ jobs:
     timeout-minutes: 300
     container:
       image: rust:1.95-bookworm
+      # The test bed runs kubelets, which make namespaces and cgroups. containerd cannot stack its overlay on that of the
+      # container, so the test bed's state is in a volume.
       options: --privileged --init --cgroupns=host --volume /var/lib/testbed
     env:
       K8S_STATE: /var/lib/testbed
@@ -75,6 +102,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - uses: ./.github/actions/cache
+        with:
+          build: kubernetes
       - run: ${{ matrix.command }}
 
   # A new advisory fails without any change of ours, so it is no part of .ci/run.
@@ -101,6 +131,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/cache
+        with:
+          build: lua
       - run: cargo test --locked --package isthmus-lua
 
   client:
