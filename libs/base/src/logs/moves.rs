@@ -50,7 +50,6 @@ pub(super) const MOVES: &[(&str, &str)] = &[
     ("isthmus_kubernetes::bundle", "isthmus_kubernetes::webhook_ca_bundle"),
     ("isthmus_kubernetes::forward", "isthmus_kubernetes::kubectl::port_forward"),
     ("isthmus_kubernetes::imports", "isthmus_kubernetes::service_imports"),
-    ("isthmus_kubernetes::roots", "isthmus_kubernetes::roots_configmap"),
     ("isthmus_kubernetes::vault", "isthmus_kubernetes::shared_secret"),
     ("isthmus_kubernetes::vault::asking", "isthmus_kubernetes::shared_secret::retry"),
     ("isthmus_kubernetes::watch::objects", "isthmus_kubernetes::watch::list_watch"),
@@ -99,10 +98,10 @@ mod tests {
     /// Returns the directory of a crate of this workspace.
     fn directory_of(name: &str) -> Option<PathBuf> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let line = format!("name = \"{}\"", name.replace('_', "-"));
+        let header = format!("[package]\nname = \"{}\"", name.replace('_', "-"));
         let entries = [".", "cli", "libs"].into_iter().flat_map(|parent| root.join(parent).read_dir().unwrap());
         entries.map(|entry| entry.unwrap().path()).find(|directory| {
-            std::fs::read_to_string(directory.join("Cargo.toml")).is_ok_and(|manifest| manifest.contains(&line))
+            std::fs::read_to_string(directory.join("Cargo.toml")).is_ok_and(|manifest| manifest.contains(&header))
         })
     }
 
