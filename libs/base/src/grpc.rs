@@ -85,17 +85,23 @@ pub fn binding_of<T>(request: &tonic::Request<T>) -> Option<ChannelBinding> {
 /// Returns a channel to `address`, which connects when it is used. The peer must have one of the allowed identities.
 #[must_use]
 pub fn channel(identity: &Identity, address: impl ToString, accept: AllowedPeers) -> Channel {
-    watched_channel(tls::client_config(identity, accept, &[ALPN]), Some(identity.clone()), address.to_string().into())
+    watched_channel(tls::client_config(identity, accept, &[ALPN]), Some(identity.clone()), address)
 }
 
 /// As [`channel`], with a given TLS configuration, for single calls: the peer is checked only in the handshake.
 #[must_use]
 pub fn channel_with(config: Arc<ClientConfig>, address: impl ToString) -> Channel {
-    watched_channel(config, None, address.to_string().into())
+    watched_channel(config, None, address)
 }
 
 /// As [`channel_with`]. A connection ends when `identity` no longer trusts its peer.
-fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: Arc<str>) -> Channel {
+#[must_use]
+pub fn watched_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: impl ToString) -> Channel {
+    lazy_channel(config, identity, address.to_string().into())
+}
+
+/// This function is not generic, so that it is compiled only once.
+fn lazy_channel(config: Arc<ClientConfig>, identity: Option<Identity>, address: Arc<str>) -> Channel {
     endpoint().connect_with_connector_lazy(tower::service_fn(move |_| {
         let config = config.clone();
         let identity = identity.clone();

@@ -80,6 +80,12 @@ impl Port {
     pub fn is(&self, protocol: PortProtocol) -> bool {
         PortProtocol::of_field(self.protocol.as_deref()) == Some(protocol)
     }
+
+    /// Returns true if the port has the protocol TCP.
+    #[must_use]
+    pub fn is_tcp(&self) -> bool {
+        self.is(PortProtocol::Tcp)
+    }
 }
 
 /// Reads `null` as the default: the API server writes it for an empty list.

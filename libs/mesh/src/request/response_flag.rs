@@ -127,10 +127,37 @@ impl ResponseFlag {
             _ => 503,
         }
     }
+
+    /// Returns who has caused the failure.
+    #[must_use]
+    pub fn blame(self) -> Blame {
+        match self {
+            Self::NoRouteFound | Self::NoClusterFound | Self::DelayInjected | Self::FaultInjected => Blame::Operator,
+            Self::RateLimitServiceError => Blame::Local,
+            Self::DownstreamConnectionTermination
+            | Self::DownstreamProtocolError
+            | Self::RateLimited
+            | Self::UnauthorizedExternalService => Blame::Client,
+            _ => Blame::Upstream,
+        }
+    }
 }
 
 /// Returns true if an HTTP method is safe (RFC 9110, 9.2.1).
 #[must_use]
 pub fn is_safe(method: &str) -> bool {
     matches!(method, "GET" | "HEAD" | "OPTIONS")
+}
+
+/// Who has caused a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Blame {
+    /// This process or its host.
+    Local,
+    /// The client.
+    Client,
+    /// The endpoint, or a hop before it.
+    Upstream,
+    /// A resource that an operator wrote.
+    Operator,
 }

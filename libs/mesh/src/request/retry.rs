@@ -115,6 +115,9 @@ pub fn backoff(retries: &Retries, retry: u32, random: f64) -> Duration {
     Duration::try_from_secs_f64(base.as_secs_f64() * factor).unwrap_or(base)
 }
 
+/// The name of [`AttemptEnd`] in release 0.2.0.
+pub use self::AttemptEnd as Ending;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -269,4 +269,10 @@ impl MeshConfig {
         }
         provider.validate()
     }
+
+    /// Returns the root namespace that is set here, or else the system namespace.
+    #[must_use]
+    pub fn root_namespace(&self) -> &str {
+        self.root_namespace.as_deref().unwrap_or(crate::name::SYSTEM_NAMESPACE)
+    }
 }

@@ -35,6 +35,8 @@ use isthmus_mesh::{
 pub use self::hosts::{Fetch, Host, PodHost, PodLookup, Port, Services, Target};
 use self::records::{POD_TTL, SERVICE_TTL};
 
+/// The domains that the mesh answers in a cluster with the default domain.
+pub const DOMAINS: [&str; 2] = [CLUSTERSET_DOMAIN, "svc.cluster.local"];
 /// The domain of the services of the clusterset.
 pub(super) const CLUSTERSET_DOMAIN: &str = "svc.clusterset.local";
 /// The zone that the DNS of a cluster forwards to control.
