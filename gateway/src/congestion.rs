@@ -19,6 +19,7 @@ use std::{
 use quinn::congestion::{BbrConfig, Controller, ControllerFactory, ControllerMetrics};
 use quinn_proto::RttEstimator;
 
+pub use self::limit::MIN_WINDOW_PACKETS;
 pub(crate) use self::limit::UNACKNOWLEDGED_PACKETS;
 use self::limit::WindowLimit;
 use crate::black_hole::FULL_PACKET;

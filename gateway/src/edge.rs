@@ -5,7 +5,8 @@ use std::{io, net::SocketAddr};
 
 use bytes::BytesMut;
 use isthmus_runtime::{listen, slots::Slot};
-use isthmus_wire::{MEMBER_ALPN, tunnel::Lanes};
+pub use isthmus_wire::MEMBER_ALPN;
+use isthmus_wire::tunnel::Lanes;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},

@@ -82,3 +82,6 @@ pub mod workers;
 pub use config::Config;
 pub use error::Error;
 pub use run::run;
+
+// The names of these modules in release 0.2.0.
+pub use self::{inbound as ingress, outbound as egress, workers as threads};

@@ -23,6 +23,7 @@ use tokio::{
 
 use self::{proxy_half::ProxyHalf, send::Source};
 use crate::stream::Stream;
+pub use crate::transport::stream::RESET_CODE;
 
 /// The bytes that wait in each direction between a stream and a user of it in this process.
 const SOCKET_BUFFER: usize = 64 * 1024;
@@ -108,4 +109,12 @@ impl Drop for ResetOnDrop {
             let _ = socket2::SockRef::from(&self.tcp).set_linger(Some(Duration::ZERO));
         }
     }
+}
+
+/// Resets a connection and both halves of a bare QUIC stream. Release 0.2.0 offered this function.
+pub fn reset(tcp: TcpStream, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
+    // Either side may be closed already. Then there is nothing to reset.
+    let _ = send.reset(RESET_CODE);
+    let _ = receive.stop(RESET_CODE);
+    let _ = socket2::SockRef::from(&tcp).set_linger(Some(Duration::ZERO));
 }

@@ -3,8 +3,10 @@
 
 pub mod datagrams;
 mod drain;
+mod earlier_paths;
 pub mod outbox;
 mod quality;
+pub mod row;
 mod stream_counts;
 pub mod traffic;
 
@@ -22,13 +24,17 @@ use isthmus_wire::tunnel::Lanes;
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch};
 
-pub use self::stream_counts::StreamGuard;
 use self::{
     datagrams::Datagrams,
     drain::DrainState,
     outbox::Outbox,
     quality::NOT_SUSPECTED,
     traffic::{Alarm, Traffic},
+};
+pub use self::{
+    earlier_paths::{TRANSPORT, TUNNELS_PER_GATEWAY, close_code, quic},
+    row::Row,
+    stream_counts::StreamGuard,
 };
 use crate::{
     flow::{budget::Budget, credits::Credits},

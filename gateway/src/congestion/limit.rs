@@ -19,7 +19,7 @@ pub(crate) const UNACKNOWLEDGED_PACKETS: u32 = 3;
 /// quinn does not send the packet that would fill the window.
 const FLOOR_PACKETS: u64 = UNACKNOWLEDGED_PACKETS as u64 + 2;
 /// The smallest limit, so that the first burst on a quiet tunnel is sent at once.
-const MIN_WINDOW_PACKETS: u64 = 32;
+pub const MIN_WINDOW_PACKETS: u64 = 32;
 /// A round lasts one round trip, and this long at least.
 const MIN_ROUND: Duration = Duration::from_millis(10);
 /// The number of recent rounds whose best rate counts.

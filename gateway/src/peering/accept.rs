@@ -224,3 +224,10 @@ async fn refuse(connection: &Connection, origin: &Origin, code: CloseCode, reaso
     }
     connection.close(code, reason);
 }
+
+/// Runs [`accept_quic`] for all endpoints of the listener in one task. Release 0.2.0 offered this function.
+pub async fn accept_all(context: Context) {
+    let endpoints = context.listener.endpoints.to_vec();
+    let accepting: Vec<_> = endpoints.into_iter().map(|endpoint| accept_quic(context.clone(), endpoint)).collect();
+    futures_util::future::join_all(accepting).await;
+}

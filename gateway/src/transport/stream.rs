@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use super::http2::halves;
 
 /// The QUIC error code of a stream whose other side broke.
-const RESET_CODE: VarInt = VarInt::from_u32(1);
+pub const RESET_CODE: VarInt = VarInt::from_u32(1);
 
 /// Both halves of a stream.
 pub struct Halves {
