@@ -64,7 +64,7 @@ pub use run::{run, serve};
 /// The parsers that the fuzz targets call.
 pub mod parsers {
     pub use crate::{
-        protocol::detect::{ClientHello, read_client_hello},
+        protocol::detect::{ClientHello, read_client_hello, server_name},
         upstream::connect::parse_server_name,
         worker::istio::metadata::{decode as decode_istio_metadata, from_baggage as istio_metadata_from_baggage},
     };

@@ -45,3 +45,7 @@ pub mod upkeep;
 pub mod wan;
 #[cfg(target_os = "linux")]
 pub mod workloads;
+
+// Release 0.2.0 had this module here.
+#[cfg(target_os = "linux")]
+pub use isthmus_runtime::parent_death;

@@ -1,7 +1,11 @@
 //! Compiles the inputs of control on top of the previous compilation. What did not change stays the same allocation,
 //! from the objects to the resources, so that everything behind it can compare by pointer.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
@@ -9,6 +13,7 @@ use isthmus_config::compile::{
     AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
     ingress::gateway_api::status::SharedStatuses,
 };
+use isthmus_config::resource::Body;
 use isthmus_mesh::{
     model::{Resource, Service},
     name::{ClusterName, ServiceName},
@@ -68,6 +73,16 @@ impl Compiled {
         with_address < self.failover_by_service.len()
             && self.address_indexes.next_reuse_ms().is_some_and(|at| at <= unix_ms)
     }
+
+    /// Returns the services that have endpoints in this cluster.
+    #[must_use]
+    pub fn services_with_local_endpoints(&self) -> BTreeSet<&ServiceName> {
+        let local = self.resources.with_prefix("endpoints/").filter_map(|(_, resource)| match resource.as_ref() {
+            Resource::Endpoints(endpoints) if !endpoints.local.is_empty() => Some(&endpoints.service),
+            _ => None,
+        });
+        local.collect()
+    }
 }
 
 /// The inputs of a compilation.
@@ -111,7 +126,7 @@ impl Compiler {
     }
 
     /// Sets the zones of the local cluster that are drained in the next compilations.
-    pub fn drain_zones(&mut self, zones: std::collections::BTreeSet<String>) {
+    pub fn drain_zones(&mut self, zones: BTreeSet<String>) {
         self.compilation.drain_zones(zones);
     }
 
@@ -191,4 +206,11 @@ fn remote_inputs(
         (name.clone(), input)
     };
     remote_clusters.memberships.iter().map(to_input).collect()
+}
+
+/// Returns `namespace/name` of each local FailoverPolicy.
+pub fn failover_policy_names(sources: &SourceSnapshot) -> impl Iterator<Item = String> {
+    let objects = sources.objects.values().flat_map(|objects| objects.iter());
+    let policies = objects.filter(|object| matches!(object.body, Body::FailoverPolicy(_)));
+    policies.map(|object| format!("{}/{}", object.metadata.namespace, object.metadata.name))
 }

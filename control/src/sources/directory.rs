@@ -68,7 +68,7 @@ impl Reader {
             tracing::warn!(directory = %directory.display(), %error, "the configuration directory cannot be watched; it is polled instead");
         }
         self.watcher = watcher.ok();
-        ChangeWatcher { events }
+        ChangeWatcher { events, _watcher: None }
     }
 
     /// Returns the files that [`search`] finds. A folder that cannot be listed is among them, with a slash after its name.
@@ -155,9 +155,19 @@ fn is_write(event: &notify::Event) -> bool {
 /// Reports when the directory may have changed.
 pub struct ChangeWatcher {
     events: mpsc::Receiver<()>,
+    /// Keeps the watch alive if no [`Reader`] does.
+    _watcher: Option<notify::RecommendedWatcher>,
 }
 
 impl ChangeWatcher {
+    /// Watches a directory, but not the folders in it. [`Reader::watch`] watches both.
+    #[must_use]
+    pub fn new(directory: &Path) -> Self {
+        let mut reader = Reader::default();
+        let events = reader.watch(directory).events;
+        Self { events, _watcher: reader.watcher }
+    }
+
     /// Returns when the directory may have changed and its burst of changes is over, or when the poll is due.
     pub async fn changed(&mut self) {
         let first = tokio::time::timeout(POLL_INTERVAL, self.events.recv()).await;

@@ -197,20 +197,28 @@ fn unreadable(file: &str, reason: String) -> Diagnostic {
     Diagnostic { file: file.to_owned(), line: 0, field: UNREADABLE.into(), kind: finding::Kind::Invalid, reason }
 }
 
-#[cfg(test)]
 impl<T: Clone> ValidatedFiles<T> {
     /// Applies a complete listing at once. Returns true if the active content or an error changed.
-    pub(super) fn update(
+    pub fn update(&mut self, listing: Listing, parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>) -> bool {
+        self.update_changed(listing, |file, text, _| parse(file, text))
+    }
+
+    /// Does the same with a parser that also gets the last valid text of the file, and its content.
+    pub fn update_changed(
         &mut self,
         listing: Listing,
-        parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>,
+        parse: impl Fn(&str, &str, Option<(&str, &T)>) -> Result<T, Vec<Diagnostic>>,
     ) -> bool {
         let gone: Vec<_> = self.names().filter(|file| !listing.contains_key(*file)).cloned().collect();
         gone.iter().for_each(|file| self.remove(file));
         let mut changed = !gone.is_empty();
         for (file, content) in listing {
             changed |= match content {
-                Ok(text) => self.set(&file, Arc::clone(&text), parse(&file, &text)),
+                Ok(text) => {
+                    let last = self.last_valid(&file);
+                    let parsed = parse(&file, &text, last.as_ref().map(|(text, content)| (&**text, content)));
+                    self.set(&file, text, parsed)
+                }
                 Err(error) => self.mark_unreadable(&file, error),
             };
         }

@@ -74,7 +74,9 @@ pub trait Transport: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<u8>, CallError>> + Send;
 
     /// Returns the measured round trip to the member of a cluster, if there is a session with it.
-    fn round_trip(&self, cluster: &str) -> Option<Duration>;
+    fn round_trip(&self, _cluster: &str) -> Option<Duration> {
+        None
+    }
 
     /// Returns false if a call to the member of a cluster is known to fail.
     fn can_call(&self, _cluster: &str) -> bool {

@@ -9,9 +9,9 @@ use std::{io, time::Duration};
 use isthmus_http::Rewind;
 use tokio::io::AsyncRead;
 
-pub use self::client_hello::{ClientHello, read_client_hello};
+pub use self::client_hello::{ClientHello, read_client_hello, server_name};
 use self::request_line::is_blank;
-pub(crate) use self::{client_hello::server_name, opaque::Opaque, request_line::RequestLine};
+pub(crate) use self::{opaque::Opaque, request_line::RequestLine};
 
 const METHODS: [&[u8]; 9] =
     [b"GET ", b"HEAD ", b"POST ", b"PUT ", b"DELETE ", b"CONNECT ", b"OPTIONS ", b"TRACE ", b"PATCH "];

@@ -83,7 +83,7 @@ impl Drop for Router {
 /// Raises the priority of the calling thread. With 18 busy threads on two cores, a sleep of 20 ms was late by 6 ms
 /// (median) at normal priority, by 2.5 ms at the lowest nice value, and by 0.1 ms at real-time priority. Without the
 /// permission for either, delays are less exact.
-fn raise_thread_priority() {
+pub fn raise_thread_priority() {
     let thread = rustix::thread::gettid().as_raw_pid().to_string();
     let real_time = Command::new("chrt").args(["--fifo", "--pid", "1", &thread]).stderr(Stdio::null()).status();
     if !real_time.is_ok_and(|status| status.success()) {

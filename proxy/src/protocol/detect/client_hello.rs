@@ -24,7 +24,7 @@ pub struct ClientHello {
 
 /// Returns the server name in lower case. The bytes stay in the stream. `None`: the client names no server, or does not
 /// speak TLS 1.2 or later.
-pub(crate) async fn server_name<S: AsyncRead + Unpin>(client: &mut Rewind<S>) -> Option<String> {
+pub async fn server_name<S: AsyncRead + Unpin>(client: &mut Rewind<S>) -> Option<String> {
     // On the heap, because the task of a connection keeps its largest size.
     Box::pin(tokio::time::timeout(TIMEOUT, read_client_hello(client))).await.ok()??.server_name
 }
