@@ -29,6 +29,14 @@ pub struct StartRequest {
     pub close_connections: bool,
 }
 
+impl StartRequest {
+    /// Returns a request with the default duration and no reason, which leaves open connections alone.
+    #[must_use]
+    pub fn new(action: Action, author: String) -> Self {
+        Self { action, duration: None, author, reason: String::new(), close_connections: false }
+    }
+}
+
 /// The response to a [`StartRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Started {

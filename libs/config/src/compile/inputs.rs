@@ -129,6 +129,25 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// Returns a ready workload on a host, with a registered sidecar at `address` and the weight 1.
+    #[must_use]
+    pub fn new(id: EndpointId, identity: SpiffeId, address: SocketAddr) -> Self {
+        Self {
+            id,
+            identity,
+            labels: BTreeMap::new(),
+            address,
+            locality: Locality::default(),
+            state: EndpointState::Ready,
+            weight: 1,
+            ports: BTreeMap::new(),
+            sidecar: SidecarState::Registered,
+            captured_ports: None,
+            mtls_at_ports: false,
+            pod: None,
+        }
+    }
+
     /// Returns the addresses that stand for it. Only a proxy leads from one address of its pod to the other.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
         std::iter::once(self.address.ip()).chain(self.second_address().filter(|_| self.captured_ports.is_some()))
