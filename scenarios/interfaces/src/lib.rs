@@ -1,0 +1,43 @@
+//! Lists the public Rust interface of a checkout, and finds what breaks the programs of a release. It reads the sources
+//! and builds nothing. `docs/reference/rust-interfaces.md` says what it cannot see.
+//!
+//! | step | modules |
+//! | --- | --- |
+//! | Read the items of all library crates | `sources` and `attributes`, with `macros` and `protobuf` for generated items |
+//! | Follow imports and re-exports | `tree` |
+//! | Describe each public item | `listing`, `members`, `signature` |
+//! | Write and read the list | `interface` |
+//! | Compare two lists | `breaks` |
+
+mod attributes;
+mod breaks;
+mod interface;
+mod listing;
+mod macros;
+mod members;
+mod protobuf;
+mod signature;
+mod sources;
+mod tree;
+
+use std::path::Path;
+
+pub use self::{
+    breaks::{Break, Cause, breaks},
+    interface::Interface,
+    listing::list,
+};
+
+/// The list of the last release, relative to the root of the checkout.
+pub const RELEASED: &str = "scenarios/interfaces/released/interface.txt";
+
+/// The paths of earlier releases that the last release lacked, and that are offered again.
+const RESTORED: &str = "scenarios/interfaces/released/restored-paths.txt";
+
+/// Compares `current` with the lists that are committed in the checkout at `root`.
+pub fn check(root: &Path, current: &Interface) -> anyhow::Result<Vec<Break>> {
+    let released = sources::read_text(&root.join(RELEASED))?.parse()?;
+    let restored = sources::read_text(&root.join(RESTORED))?;
+    let restored: Vec<&str> = restored.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    Ok(breaks(&released, &restored, current))
+}
