@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use isthmus_mesh::ports;
+use isthmus_mesh::{name::ClusterName, ports};
 use isthmus_runtime::{
     admin::Admin,
     drain::Drain,
@@ -206,11 +206,10 @@ fn report_buffers(buffers: BufferSizes, metrics: &Metrics) {
 
 /// Marks the gateway ready once it has tunnels to all clusters, or after [`CONNECT_TIMEOUT`]. A rolling upgrade must
 /// not replace the next gateway before this one carries streams.
-async fn wait_for_tunnels(tunnels: Tunnels, readiness: Condition) {
+async fn wait_for_tunnels(tunnels: Tunnels, clusters: Vec<ClusterName>, readiness: Condition) {
     let all_connected = async {
-        // The snapshot comes into force a moment after the update arrives.
-        tokio::time::sleep(POLL_INTERVAL).await;
-        while !tunnels.are_complete() {
+        // A worker passes the clusters on to the tunnels. Until it has run, no tunnel seems to be missing.
+        while !(clusters.iter().all(|cluster| tunnels.is_configured(cluster)) && tunnels.are_complete()) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
@@ -264,7 +263,8 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
             if is_complete {
                 feed_ready.set_ready();
                 if let Some(tunnels_ready) = tunnels_ready.take() {
-                    tokio::spawn(wait_for_tunnels(tunnels.clone(), tunnels_ready));
+                    let clusters = snapshots.current().clusters.keys().cloned().collect();
+                    tokio::spawn(wait_for_tunnels(tunnels.clone(), clusters, tunnels_ready));
                 }
             }
         }
@@ -274,4 +274,22 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     feed_task.abort();
     admin_task.abort();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn time_until_ready(clusters: Vec<ClusterName>) -> Duration {
+        let tunnels = Tunnels::new(Duration::from_secs(60), false);
+        let began = tokio::time::Instant::now();
+        wait_for_tunnels(tunnels, clusters, Readiness::new().require("tunnels")).await;
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_gateway_waits_for_a_cluster_that_its_workers_have_not_yet_begun_to_dial() {
+        assert_eq!(time_until_ready(vec!["west".parse().unwrap()]).await, CONNECT_TIMEOUT);
+        assert_eq!(time_until_ready(vec![]).await, Duration::ZERO);
+    }
 }

@@ -133,6 +133,11 @@ impl Tunnels {
         let _ = established.wait_for(|established| established.get(cluster).copied() != before).await;
     }
 
+    /// Returns true once [`Self::set_clusters`] has named this cluster.
+    pub(crate) fn is_configured(&self, cluster: &ClusterName) -> bool {
+        self.with(cluster, |peer| peer.configured).unwrap_or(false)
+    }
+
     /// Returns true if there are tunnels in both directions with every cluster that names gateways, and one tunnel with
     /// each other cluster.
     #[must_use]
