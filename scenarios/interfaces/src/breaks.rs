@@ -162,6 +162,9 @@ impl Comparison {
                 ("signature", _) => {
                     self.report(name, Cause::Changed, format!("it has new parameters or bounds `{is}`"))
                 }
+                ("impl", "Drop") if old.keys().any(|member| member.starts_with("field ")) => {
+                    self.report(name, Cause::Changed, "it implements Drop, so its fields can no longer be moved out");
+                }
                 ("required", item) => self.report(name, Cause::Required, format!("implementations now need `{item}`")),
                 ("field" | "variant", added) => {
                     let marker = added.split_once('.').map(|(variant, _)| format!("exhaustive {variant}"));

@@ -51,7 +51,24 @@ pub(crate) fn read(root: &Path) -> Result<Tree> {
     while let Some((place, call)) = reader.calls.pop() {
         reader.expand(&place, &call).with_context(|| format!("cannot expand a macro in {}", place.module))?;
     }
+    refuse_unlisted_exports(&reader.tree)?;
     Ok(reader.tree)
+}
+
+/// Fails for the re-exports whose paths cannot be listed, because their loss would go unnoticed.
+fn refuse_unlisted_exports(tree: &Tree) -> Result<()> {
+    for (id, module) in &tree.modules {
+        let has_unnamed = module.imports.get("_").into_iter().flatten().any(|import| import.is_public);
+        ensure!(!has_unnamed, "{id} has `pub use … as _`, which has no path to keep; export the item by a name");
+        for glob in module.globs.iter().filter(|glob| glob.is_public) {
+            let source = tree.resolve(id, &glob.path);
+            ensure!(
+                tree.modules.contains_key(&source),
+                "{id} exports {source}::*, which is no module of the workspace; name each item"
+            );
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn read_text(file: &Path) -> Result<String> {
@@ -61,7 +78,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String> {
 fn packages(root: &Path) -> Result<Vec<PathBuf>> {
     let manifest = read_text(&root.join("Cargo.toml"))?;
     let members = manifest.split_once("\nmembers = [").and_then(|(_, rest)| rest.split(']').next());
-    let members = members.with_context(|| format!("{} is not the root of a workspace", root.display()))?;
+    let members = members.with_context(|| format!("the manifest in {} has no line `members = [`", root.display()))?;
     let mut packages = Vec::new();
     for member in members.split('"').skip(1).step_by(2) {
         if let Some(folder) = member.strip_suffix("/*") {
@@ -213,7 +230,7 @@ fn import(module: &mut Module, mut path: Vec<String>, tree: &UseTree, is_public:
             Some(leaf.rename.to_string())
         }
     };
-    if let Some(name) = name.filter(|name| name != "_") {
+    if let Some(name) = name {
         module.imports.entry(name).or_default().push(Import { path, is_public });
     }
 }

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use syn::{Item, ItemImpl, Type};
 
+use crate::attributes::is_public;
+
 use crate::interface::crate_of;
 
 /// One `use` imports a type or module, a function and a macro of the same name. These endings tell them apart.
@@ -58,7 +60,7 @@ impl Tree {
     pub fn exports(&self, module: &str) -> BTreeMap<String, String> {
         let export = |name: String| {
             let binding = self.lookup(module, &name, &mut Vec::new())?;
-            binding.is_public.then(|| (name, self.behind_alias(binding.id)))
+            binding.is_public.then(|| (name, self.exported_as(binding.id)))
         };
         self.candidates(module, &mut BTreeSet::new()).into_iter().filter_map(export).collect()
     }
@@ -77,6 +79,19 @@ impl Tree {
             names.extend(self.candidates(&self.resolve(id, &glob.path), seen));
         }
         names
+    }
+
+    /// An alias does not replace an enum or a tuple struct, because it offers neither `use Old::Variant` nor `Old(field)`.
+    fn exported_as(&self, id: String) -> String {
+        let target = self.behind_alias(id.clone());
+        let has_constructors = match self.definitions.get(&target).map(|definition| &definition.item) {
+            Some(Item::Enum(_)) => true,
+            Some(Item::Struct(item)) => {
+                !matches!(item.fields, syn::Fields::Named(_)) && item.fields.iter().all(|field| is_public(&field.vis))
+            }
+            _ => false,
+        };
+        if has_constructors { id } else { target }
     }
 
     /// `type Old = New;` counts as a re-export if `New` is one of our types.

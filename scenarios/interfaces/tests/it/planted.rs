@@ -107,3 +107,18 @@ fn a_restored_path_must_stay() {
     assert_eq!(found.len(), 1);
     assert!(found[0].to_string().starts_with("a::S::f(): this path of an earlier release is gone. Keep it."));
 }
+
+#[test]
+fn a_destructor_or_an_alias_that_takes_something_away_fails() {
+    finds(Cause::Changed, "pub struct S { pub x: String }", "pub struct S { pub x: String } impl Drop for S {}");
+    let aliased = "#[non_exhaustive] pub enum F { A } pub type E = F;";
+    finds(Cause::Changed, "#[non_exhaustive] pub enum E { A }", aliased);
+    finds(Cause::Changed, "pub struct S(pub u8);", "mod m { pub struct T(pub u8); } pub type S = m::T;");
+}
+
+#[test]
+fn an_export_whose_paths_cannot_be_listed_is_refused() {
+    let refusal = |source| workspace(&[(A, source)]).err().unwrap().to_string();
+    assert!(refusal("pub use std::fmt::*;").contains("name each item"));
+    assert!(refusal("pub use std::fmt::Write as _;").contains("by a name"));
+}
