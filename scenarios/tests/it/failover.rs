@@ -10,10 +10,13 @@ use crate::support::{
 use isthmus_client::admin;
 use isthmus_localmesh::plan::bookinfo;
 use isthmus_mesh::selector::RELEASE;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Timeout for everything that must happen eventually.
 const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The cluster that serves ratings to us-west while it is healthy.
+const FIRST_CHOICE: &str = "eu-west";
 
 /// Load on ratings from us-west, which has none, and a control load on a local service that measures the machine.
 struct LoadWithControl {
@@ -60,14 +63,26 @@ impl LoadWithControl {
     }
 }
 
-/// Returns the cluster that currently serves ratings to us-west.
-async fn serving_cluster(mesh: &RunningMesh) -> &'static str {
-    let response = get(mesh.client_proxy("us-west"), &url("ratings", "/ratings/0")).await.expect("ratings answer");
-    match response.cluster.as_str() {
-        "us-east" => "us-east",
-        "eu-west" => "eu-west",
-        other => panic!("ratings answered from {other:?}: {response:?}"),
-    }
+/// Without a policy the nearest cluster comes first, and on loopback only the load of the machine decides which that is.
+async fn set_first_choice(mesh: &RunningMesh) {
+    let policy = format!(
+        "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\nmetadata: {{name: order, namespace: bookinfo}}\n\
+         spec: {{services: {{names: [ratings]}}, tiers: [{{clusters: [{FIRST_CHOICE}]}}]}}"
+    );
+    std::fs::write(mesh.config_dir("us-west").join("order.yaml"), policy).expect("the policy is written");
+    eventually("the policy is in force, and its first choice has all requests", TIMEOUT, || async {
+        let rows = admin::get_json(mesh.control("us-west"), "/api/failover").await?;
+        let is_settled = |row: &Value| {
+            let first = &row["places"][0];
+            let has_policy = row["policies"][0].as_str().is_some_and(|name| name.contains("order"));
+            has_policy && first["cluster"] == FIRST_CHOICE && first["part"] == 1.0 && row["places"][1]["healthy"] == 1
+        };
+        anyhow::ensure!(rows.as_array().is_some_and(|rows| rows.iter().any(is_settled)), "{rows}");
+        let response = get(mesh.client_proxy("us-west"), &url("ratings", "/ratings/0")).await?;
+        anyhow::ensure!(response.cluster == FIRST_CHOICE, "{response:?}");
+        Ok(())
+    })
+    .await;
 }
 
 async fn wait_for_requests(load: &Load, requests: usize) {
@@ -85,7 +100,6 @@ async fn start_mesh(first_number: u8) -> RunningMesh {
     let mesh = RunningMesh::start_plan(with_only(plan, &["details", "ratings"])).await;
     for name in ["us-east", "eu-west"] {
         mesh.wait_for_health("us-west", name, "alive", TIMEOUT).await;
-        mesh.wait_for_low_rtt("us-west", name, TIMEOUT).await;
         // A cluster can be alive before its statement with the release has arrived.
         eventually("the release and the commit are reported", TIMEOUT, || async {
             let status = mesh.cluster_status("us-west", name).await?;
@@ -94,6 +108,7 @@ async fn start_mesh(first_number: u8) -> RunningMesh {
         })
         .await;
     }
+    set_first_choice(&mesh).await;
     mesh
 }
 
@@ -119,7 +134,7 @@ fn cluster_changes(samples: &[Sample]) -> Vec<(Duration, &str)> {
 }
 
 async fn federation_member_dies(mesh: &RunningMesh) {
-    let cluster = serving_cluster(mesh).await;
+    let cluster = FIRST_CHOICE;
     let load = LoadWithControl::start(mesh).await;
     mesh.kill(cluster, &["federation"]).await;
     mesh.wait_for_health("us-west", cluster, "memberDown", TIMEOUT).await;
@@ -136,7 +151,7 @@ async fn federation_member_dies(mesh: &RunningMesh) {
 }
 
 async fn gateway_dies(mesh: &RunningMesh) {
-    let cluster = serving_cluster(mesh).await;
+    let cluster = FIRST_CHOICE;
     let load = LoadWithControl::start(mesh).await;
     mesh.kill(cluster, &["gateway"]).await;
     mesh.wait_for_health("us-west", cluster, "cutOff", TIMEOUT).await;
@@ -148,7 +163,7 @@ async fn gateway_dies(mesh: &RunningMesh) {
 }
 
 async fn all_processes_die_and_recover(mesh: &RunningMesh) {
-    let cluster = serving_cluster(mesh).await;
+    let cluster = FIRST_CHOICE;
     let load = LoadWithControl::start(mesh).await;
     mesh.kill(cluster, &[]).await;
     mesh.wait_for_health("us-west", cluster, "dead", TIMEOUT).await;
@@ -200,8 +215,8 @@ async fn two_of_three_members_die(mesh: &RunningMesh) {
     load.finish_without_failures("two of three members die").await;
 }
 
-fn commit_of_binary() -> serde_json::Value {
+fn commit_of_binary() -> Value {
     let output =
         std::process::Command::new(crate::support::binary()).args(["version", "--client", "-o", "json"]).output();
-    serde_json::from_slice::<serde_json::Value>(&output.unwrap().stdout).unwrap()["client"]["commit"].take()
+    serde_json::from_slice::<Value>(&output.unwrap().stdout).unwrap()["client"]["commit"].take()
 }

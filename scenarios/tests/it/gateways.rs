@@ -41,7 +41,8 @@ async fn start_mesh(first_number: u8) -> RunningMesh {
     plan.tuning.gateway_drain_seconds = Some(u32::try_from(DRAIN_DEADLINE.as_secs()).unwrap());
     let mesh = RunningMesh::start_plan(plan).await;
     mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;
-    mesh.wait_for_low_rtt("us-west", "us-east", TIMEOUT).await;
+    wait_for_all_tunnels(&mesh, "us-west").await;
+    mesh.wait_for_services(&[("ratings", "/ratings/0"), ("echo", "/")]).await;
     mesh
 }
 

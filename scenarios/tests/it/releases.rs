@@ -63,10 +63,11 @@ fn first_number(state: &Path) -> u64 {
     read_json(&state.join("mesh.json"))["plan"]["clusters"][0]["number"].as_u64().expect("the cluster has a number")
 }
 
-test_each_release!(recorded, the_commands_and_options_of_a_release_are_accepted);
-
-async fn the_commands_and_options_of_a_release_are_accepted(release: &Release) {
-    if let Err(error) = check("commands", &[&release.data.join("commands.txt")]) {
+/// One test covers all releases, because most of their lines are the same, and each line starts the program.
+#[test]
+fn the_commands_and_options_of_every_release_are_accepted() {
+    let files: Vec<_> = released::recorded().iter().map(|name| Release::new(name).data.join("commands.txt")).collect();
+    if let Err(error) = check("commands", &files.iter().map(AsRef::as_ref).collect::<Vec<_>>()) {
         panic!("{error}\nA renamed command or option keeps its old name as a hidden alias");
     }
 }

@@ -3,10 +3,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use crate::support::{RunningMesh, eventually, load::get, url};
+use crate::support::{RunningMesh, eventually, load::get, url, with_only};
 use isthmus_client::federation;
 use isthmus_localmesh::plan::bookinfo;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -41,6 +41,13 @@ async fn eject_without_a_quorum(mesh: &RunningMesh, east: SocketAddr, west: Sock
     for cluster in ["us-west", "witness"] {
         mesh.kill(cluster, &["federation"]).await;
     }
+    // While us-east misses only us-west, it refuses to give up the vote of the witness.
+    eventually("us-east knows that it is alone", TIMEOUT, || async {
+        let status = federation::status(east).await?;
+        anyhow::ensure!(status["quorum"] == false && status["sessions"] == json!([]), "{status}");
+        Ok(())
+    })
+    .await;
     let response = federation::eject(east, "witness").await.expect("us-east is an operator");
     assert!(response["local"] == true && response["why"].as_str().unwrap().contains("no quorum"), "{response}");
     wait_until_ejected(east, "witness").await;
@@ -54,7 +61,7 @@ async fn eject_without_a_quorum(mesh: &RunningMesh, east: SocketAddr, west: Sock
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_vote_is_transferred_and_with_a_witness_any_voter_may_fail() {
-    let plan = bookinfo::plan(2, 150).expect("the demo's plan");
+    let plan = with_only(bookinfo::plan(2, 150).expect("the demo's plan"), &["details"]);
     let mesh = RunningMesh::start_plan(bookinfo::with_witness(plan).expect("a name")).await;
     let [east, west] = ["us-east", "us-west"].map(|cluster| mesh.member(cluster));
     for member in [east, west] {

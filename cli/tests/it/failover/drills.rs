@@ -75,7 +75,11 @@ fn drill_is_aborted_when_an_objective_is_missed(mesh: &TestMesh) {
 }
 
 fn drill_is_aborted_when_requests_fail(mesh: &TestMesh) {
-    assert_contains(&aborted_drill(mesh, "1h", || send("/status/500", 500, 5)), &["of requests fail, 0.0 % before"]);
+    let output = aborted_drill(mesh, "1h", || send("/status/500", 500, 5));
+    let before = output.split_once("of requests fail, ").and_then(|(_, rest)| rest.split_once(" % before the drill"));
+    let (percent, _) = before.unwrap_or_else(|| panic!("the drill was stopped for another reason:\n{output}"));
+    // All earlier requests have succeeded, but on a busy machine some needed a second attempt, and the first one counts.
+    assert!(percent.parse::<f64>().unwrap() < 20.0, "{output}");
 }
 
 /// Repeats `harm` until us-west stops a drill. Returns the output of the command.

@@ -30,7 +30,7 @@ fn serve(cluster: &Cluster, host: u8, port: u16) -> (SocketAddr, PathBuf) {
 
 #[tokio::test]
 async fn a_new_replica_passes_over_dead_and_empty_ones_and_a_restarted_one_keeps_its_own() {
-    let cluster = Cluster::new(43);
+    let cluster = Cluster::new(51);
     let (address, old) = serve(&cluster, 23, 0);
     serve(&cluster, 22, address.port());
     let segment = Series::new(None, Range::Week, unix_ms()).segments().remove(3);

@@ -15,9 +15,11 @@ use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    task::{JoinHandle, JoinSet},
+    task::JoinHandle,
 };
 use tokio_tungstenite::{client_async, tungstenite::Message};
+
+use crate::support::pace::spawn_at_rate;
 
 /// The service that all connections lead to.
 const ECHO: &str = "echo.bookinfo.svc.clusterset.local";
@@ -191,24 +193,17 @@ impl StreamLoad {
 }
 
 async fn open_streams(proxy: SocketAddr, rate: u32, started_at: Instant, stop: Arc<AtomicBool>) -> Vec<StreamResult> {
-    let interval = Duration::from_secs(1) / rate;
-    let mut tick = tokio::time::interval(interval);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Burst);
     let results = Arc::new(Mutex::new(Vec::new()));
-    let (mut tasks, mut due) = (JoinSet::new(), Duration::ZERO);
-    while !stop.load(Ordering::Relaxed) {
-        tick.tick().await;
-        let (due_at, results) = (due, Arc::clone(&results));
-        due += interval;
-        tasks.spawn(async move {
+    spawn_at_rate(rate, &stop, |due_at| {
+        let results = Arc::clone(&results);
+        async move {
             let result =
                 tokio::time::timeout(REPLY_TIMEOUT, tcp(proxy)).await.unwrap_or_else(|_| Err(anyhow::anyhow!("late")));
             let latency =
                 result.map(|_| started_at.elapsed().saturating_sub(due_at)).map_err(|error| format!("{error:#}"));
             results.lock().push((due_at, latency));
-        });
-        while tasks.try_join_next().is_some() {}
-    }
-    while tasks.join_next().await.is_some() {}
+        }
+    })
+    .await;
     std::mem::take(&mut results.lock())
 }

@@ -63,7 +63,7 @@ async fn expect_share(mesh: &RunningMesh, bytes: f64, expected: std::ops::Range<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn under_5_percent_of_the_bytes_cross_a_zone_on_the_way_to_the_gateway_until_one_dies() {
     let mesh = RunningMesh::start_plan(plan()).await;
-    mesh.wait_for_low_rtt("us-west", "us-east", TIMEOUT).await;
+    mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;
     for gateway in GATEWAYS {
         eventually("the gateway has a path, and all clients listen to it", TIMEOUT, || async {
             let scrape = prometheus::parse(&mesh.metrics("us-west", gateway).await);

@@ -220,18 +220,34 @@ impl TestMesh {
 
     /// Writes a FailoverPolicy for ratings and waits until it applies to the client's cluster.
     pub async fn apply_policy(&self, cluster: &str, spec: &str) {
-        let text = format!(
-            "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\nmetadata: {{name: scenario, namespace: bookinfo}}\n\
-             spec:\n  services: {{names: [ratings]}}\n{spec}"
-        );
-        std::fs::write(self.mesh.config_dir(cluster).join(POLICY), text).expect("the policy is written");
+        self.write_policy(cluster, "scenario", spec);
         self.wait_for_policy(true).await;
     }
 
-    /// Deletes the policy, if there is one, and waits until it no longer applies.
+    /// On loopback, the load of the machine would decide which cluster is the nearest. So tests name that cluster in a
+    /// policy of [`FALLBACK`]. A benchmark has an idle machine, and measures the mesh without a policy.
+    fn names_the_nearest(&self, cluster: &str) -> bool {
+        cfg!(debug_assertions) && self.environment == Environment::Processes && cluster == FALLBACK
+    }
+
+    fn write_policy(&self, cluster: &str, name: &str, spec: &str) {
+        let mut text = format!(
+            "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\nmetadata: {{name: {name}, namespace: bookinfo}}\n\
+             spec:\n  services: {{names: [ratings]}}\n{spec}"
+        );
+        if self.names_the_nearest(cluster) {
+            text += &format!("  tiers: [{{clusters: [{NEAREST}]}}]\n");
+        }
+        std::fs::write(self.mesh.config_dir(cluster).join(POLICY), text).expect("the policy is written");
+    }
+
+    /// Deletes the scenario's policy, if there is one, and waits until it no longer applies.
     pub async fn remove_policy(&self, cluster: &str) {
         let file = self.mesh.config_dir(cluster).join(POLICY);
-        if file.exists() {
+        if self.names_the_nearest(cluster) {
+            self.write_policy(cluster, "order", "");
+            self.wait_for_policy(false).await;
+        } else if file.exists() {
             std::fs::remove_file(file).expect("the policy is deleted");
             self.wait_for_policy(false).await;
         }

@@ -1,5 +1,5 @@
-//! Open-loop load: each request is due at a fixed time, whether or not earlier ones were answered. Latency is measured
-//! from that time, so that requests delayed by a stall are included.
+//! A load of requests that are each due at a fixed time. Latency is measured from that time, so that requests delayed by a
+//! stall are included.
 
 use std::{
     collections::BTreeMap,
@@ -17,6 +17,8 @@ use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::{net::TcpStream, task::JoinHandle};
+
+use super::pace::spawn_at_rate;
 
 /// Requests per second during a failure. A test needs only some requests in each phase, while a benchmark, which is a
 /// release build, measures under load.
@@ -126,17 +128,11 @@ async fn send_at_rate(
     samples: Arc<Mutex<Vec<Sample>>>,
 ) {
     let idle: IdleConnections = IdleConnections::default();
-    let interval = Duration::from_secs(1) / template.target.rate;
-    let mut tick = tokio::time::interval(interval);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Burst);
-    let mut tasks = tokio::task::JoinSet::new();
-    let mut due = Duration::ZERO;
-    while !stop.load(Ordering::Relaxed) {
-        tick.tick().await;
-        let (template, idle, samples) = (template.clone(), Arc::clone(&idle), Arc::clone(&samples));
-        let due_at = due;
-        due += interval;
-        tasks.spawn(async move {
+    spawn_at_rate(template.target.rate, &stop, |due_at| {
+        let template = template.clone();
+        let idle = Arc::clone(&idle);
+        let samples = Arc::clone(&samples);
+        async move {
             let mut sample = match tokio::time::timeout(Duration::from_secs(20), send_once(&template, &idle)).await {
                 Ok(Ok(sample)) => sample,
                 Ok(Err(error)) => failed_sample(format!("{error:#}")),
@@ -145,10 +141,9 @@ async fn send_at_rate(
             sample.due = due_at;
             sample.latency = started_at.elapsed().saturating_sub(due_at);
             samples.lock().push(sample);
-        });
-        while tasks.try_join_next().is_some() {}
-    }
-    while tasks.join_next().await.is_some() {}
+        }
+    })
+    .await;
 }
 
 fn failed_sample(error: String) -> Sample {

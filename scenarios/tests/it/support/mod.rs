@@ -3,6 +3,7 @@
 #![allow(dead_code, reason = "each benchmark uses a part of it")]
 
 pub mod load;
+pub mod pace;
 mod process_usage;
 pub mod prometheus;
 pub mod timing;
@@ -67,6 +68,16 @@ impl Deref for RunningMesh {
 
     fn deref(&self) -> &Arc<Mesh> {
         &self.inner
+    }
+}
+
+impl Drop for RunningMesh {
+    /// A failure that depends on timing may not come again, so its logs are kept.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.dir.disable_cleanup(true);
+            eprintln!("the logs and the state of the mesh are kept in {}", self.dir.path().display());
+        }
     }
 }
 
@@ -214,17 +225,6 @@ impl RunningMesh {
         eventually(&format!("{from} sees {of} {health}"), limit, || async {
             let status = self.cluster_status(from, of).await?;
             anyhow::ensure!(status["standing"] == health, "{status}");
-            Ok(())
-        })
-        .await;
-    }
-
-    /// Waits until the measured round trip time is low. Right after the start, measurements include the load of
-    /// starting.
-    pub async fn wait_for_low_rtt(&self, from: &str, of: &str, limit: Duration) {
-        eventually(&format!("{from} has measured a low round trip time to {of}"), limit, || async {
-            let status = self.cluster_status(from, of).await?;
-            anyhow::ensure!(status["rtt_us"].as_u64().is_some_and(|rtt| (1..5_000).contains(&rtt)), "{status}");
             Ok(())
         })
         .await;

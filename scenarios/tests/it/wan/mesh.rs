@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
-use isthmus_localmesh::wan::regions;
+use isthmus_localmesh::{plan::bookinfo, wan::regions};
 
-use crate::support::{RunningMesh, eventually, load::get, url};
+use crate::support::{RunningMesh, eventually, load::get, url, with_only};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CLUSTERS: [&str; 3] = ["us-east", "us-west", "eu-west"];
 
-/// Additional round trip time caused by the gateways of a busy machine, in microseconds.
-const MACHINE_OVERHEAD_US: f64 = 5_000.0;
+/// What the gateways may add to a round trip, in microseconds. `benches/failover/measure` checks the accuracy with a release
+/// build. A test has only to tell the three links apart, and a round trip from half or twice that time.
+const MACHINE_OVERHEAD_US: f64 = if cfg!(debug_assertions) { 25_000.0 } else { 5_000.0 };
 
 /// Waits until the measured round trip time is within 10 % of the real one, plus what the machine adds.
 async fn wait_for_round_trip(mesh: &RunningMesh, from: &str, to: &str) {
@@ -20,7 +21,7 @@ async fn wait_for_round_trip(mesh: &RunningMesh, from: &str, to: &str) {
         let status = mesh.cluster_status(from, to).await?;
         let measured = status["rtt_us"].as_f64().unwrap_or_default();
         anyhow::ensure!(
-            (measured - expected).abs() <= expected / 10.0 + MACHINE_OVERHEAD_US,
+            (0.9 * expected..=1.1 * expected + MACHINE_OVERHEAD_US).contains(&measured),
             "{measured} µs instead of {expected} µs: {status}"
         );
         println!("{from} to {to}: {:.1} ms measured, {:.0} ms configured", measured / 1000.0, expected / 1000.0);
@@ -31,7 +32,8 @@ async fn wait_for_round_trip(mesh: &RunningMesh, from: &str, to: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn round_trip_times_are_measured_and_a_cut_is_detected_until_it_is_healed() {
-    let mesh = RunningMesh::start_wan_demo(170).await;
+    let plan = bookinfo::with_namespaces(bookinfo::plan(3, 170).expect("the demo's plan"));
+    let mesh = RunningMesh::start_plan(with_only(plan, &["details"])).await;
     for from in CLUSTERS {
         for to in CLUSTERS.iter().filter(|to| **to != from) {
             wait_for_round_trip(&mesh, from, to).await;
