@@ -25,6 +25,8 @@
 #![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
 
 pub mod address_plan;
+#[cfg(target_os = "linux")]
+mod attempts;
 pub mod collector;
 #[cfg(target_os = "linux")]
 pub mod command_socket;

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 pub use crate::plan::{control_admin_address, federation_admin_address};
 use crate::{
+    attempts,
     collector::{self, StatusCollector},
     config_files,
     mesh_file::MeshFile,
@@ -145,9 +146,9 @@ impl Mesh {
             }
         }
         for cluster in outside {
-            let token =
-                federation::create_token(federation_admin_address(first), cluster.name.as_str(), TOKEN_TTL).await?;
-            federation::join(federation_admin_address(cluster), &token, &[]).await?;
+            let issuer = federation_admin_address(first);
+            let token = attempts::repeat(|| federation::create_token(issuer, cluster.name.as_str(), TOKEN_TTL)).await?;
+            attempts::repeat(|| federation::join(federation_admin_address(cluster), &token, &[])).await?;
             step(format!("{} joined with a token of {}", cluster.name, first.name));
         }
         if first.workloads.is_empty() {

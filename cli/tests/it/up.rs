@@ -1,6 +1,7 @@
 //! Tests of `isthmus up` and of the commands for a running mesh. However the mesh ends, no process is left.
 
 mod diagnostics;
+mod slow_disk;
 
 use std::{
     io::Write,

@@ -12,6 +12,9 @@ use crate::{
     state::{Blob, Command},
 };
 
+/// How often the first entry is written before the disk counts as failed. All attempts end within a client's timeout.
+const WRITE_ATTEMPTS: usize = 10;
+
 fn failed(error: impl std::fmt::Display) -> Refusal {
     Refusal::new(format!("the mesh cannot be started: {error}"), "see the log of the member")
 }
@@ -92,13 +95,24 @@ impl Member {
     pub(super) async fn finish_bootstrap(&self) -> Result<(), Refusal> {
         let Some((raft, machine, identity)) = self.raft.get() else { return Ok(()) };
         let [command @ Command::Bootstrap { .. }] = identity.membership_history.as_slice() else { return Ok(()) };
-        if machine.with_state(|state| !state.mesh().is_empty()) {
+        let has_started = || machine.with_state(|state| !state.mesh().is_empty());
+        if has_started() {
             return Ok(());
         }
         if !raft.is_initialized().await.map_err(failed)? {
             let nodes = BTreeMap::from([(identity.raft_id, Node { cluster: self.cluster().to_owned() })]);
             raft.initialize(nodes).await.map_err(failed)?;
         }
-        self.write(command.clone()).await
+        // This member is the only voter, so a timeout means that its disk is slow. It has stored its identity, and would
+        // refuse a second bootstrap, so it must not give up early.
+        let mut result = Ok(());
+        for _ in 0..WRITE_ATTEMPTS {
+            result = self.write(command.clone()).await;
+            // If an earlier attempt was committed late, this one is refused.
+            if result.is_ok() || has_started() {
+                return Ok(());
+            }
+        }
+        result
     }
 }
