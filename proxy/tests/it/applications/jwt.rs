@@ -94,7 +94,7 @@ const UNDECLARED: &str = "---
 apiVersion: v1
 kind: Service
 metadata: {name: alias, namespace: bookinfo}
-spec: {selector: {app: ratings}, ports: [{name: tcp, port: 80, targetPort: 9080}]}
+spec: {selector: {app: ratings}, ports: [{name: tcp, port: 8000, targetPort: 9080}]}
 ";
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn a_required_token_cannot_be_left_out_and_a_denial_holds_for_each_token()
     }
 
     mesh.apply(&(authentication("ratings", &rules) + UNDECLARED)).await;
-    for (service, port, is_served) in [("bookinfo/alias", 80, false), ("bookinfo/ratings", TCP_PORT, true)] {
+    for (service, port, is_served) in [("bookinfo/alias", 8000, false), ("bookinfo/ratings", TCP_PORT, true)] {
         let mut stream = mesh.connect(Way::SameCluster, service, port).await;
         stream.write_all(b"GET\t/admin\r\n\r\n").await.unwrap();
         assert_eq!(stream.read_u8().await.is_ok(), is_served, "{service}");

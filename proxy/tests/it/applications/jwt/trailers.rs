@@ -33,9 +33,9 @@ async fn only_trailers_that_no_check_relies_on_arrive() {
     let authorize = post([("x-groups", "staff")]);
     let router = Router::new().route("/", post(trailer_names)).route("/check/", authorize);
     tokio::spawn(axum::serve(listener, router).into_future());
-    let ports = format!("selector: {{app: ratings}}, ports: [{{name: http, port: 80, targetPort: {port}}}]");
+    let ports = format!("selector: {{app: ratings}}, ports: [{{name: http, port: 8000, targetPort: {port}}}]");
     let provider = "extensionProviders: [{name: own, envoyExtAuthzHttp: {service: uploads.bookinfo.svc.cluster.local, \
-                    port: 80, pathPrefix: /check, headersToUpstreamOnAllow: [x-groups]}}]";
+                    port: 8000, pathPrefix: /check, headersToUpstreamOnAllow: [x-groups]}}]";
     let custom = "action: CUSTOM, provider: {name: own}, rules: [{to: [{operation: {paths: [/]}}]}]";
     let deny = "action: DENY, rules: [{when: [{key: 'request.headers[x-role]', values: [admin]}]}]";
     let objects = [
@@ -46,7 +46,7 @@ async fn only_trailers_that_no_check_relies_on_arrive() {
         security_object("AuthorizationPolicy", "roles", deny),
     ];
     mesh.apply(&objects.concat()).await;
-    let mut stream = mesh.connect(Way::SameCluster, "bookinfo/uploads", 80).await;
+    let mut stream = mesh.connect(Way::SameCluster, "bookinfo/uploads", 8000).await;
     stream.write_all(REQUEST.as_bytes()).await.unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
