@@ -37,6 +37,8 @@ target=$(python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-build-me
 export ISTHMUS_BIN=${ISTHMUS_BIN:-$target/debug/isthmus}
 # All downloads are done. The tests call only servers of their own, which a company's proxy does not reach.
 unset {http,https,all,no}_proxy {HTTP,HTTPS,ALL,NO}_PROXY
+# While the kernel writes out the build, every write of a test would wait for seconds.
+sync --file-system "$target"
 
 status=0
 cargo-nextest nextest run "${tests[@]}" --no-fail-fast --tool-config-file "select-tests:$work/nextest.toml" "${arguments[@]}" || status=$?

@@ -80,22 +80,22 @@ debian_packages() {
 # unpack_commands COMMAND:PACKAGE... provides commands without root. It unpacks their packages into target/tools, with the
 # libraries that the machine lacks. That suits only commands that need no files at fixed places.
 unpack_commands() (
-    root=$tools_dir/debian
+    unpacked=$tools_dir/debian
     downloads=$(mktemp -d)
     trap 'rm -rf "$downloads"' EXIT
     make_tools_dir
-    mkdir -p "$downloads/lists/partial" "$downloads/archives/partial" "$root"
+    mkdir -p "$downloads/lists/partial" "$downloads/archives/partial" "$unpacked"
     # The machine's lists of packages may be old or absent, and only root can update those, or run the hooks of an update.
     printf '#clear APT::Update;\nDir::State::Lists "%s/lists";\nDir::Cache "%s";\n' "$downloads" "$downloads" >"$downloads/apt.conf"
     apt=(apt-get -qq --config-file "$downloads/apt.conf" --option Debug::NoLocking=true)
     # An update also fails for one broken source that these packages do not come from.
     "${apt[@]}" update >&2 || true
     "${apt[@]}" install --download-only --no-install-recommends "${@##*:}" >&2 || exit
-    for archive in "$downloads"/archives/*.deb; do dpkg-deb --extract "$archive" "$root" || exit; done
+    for archive in "$downloads"/archives/*.deb; do dpkg-deb --extract "$archive" "$unpacked" || exit; done
 
-    libraries=$root/usr/lib/$(uname -m)-linux-gnu:$root/lib/$(uname -m)-linux-gnu
+    libraries=$unpacked/usr/lib/$(uname -m)-linux-gnu:$unpacked/lib/$(uname -m)-linux-gnu
     for name in "${@%%:*}"; do
-        program=$(PATH=$root/usr/bin:$root/bin:$root/usr/sbin:$root/sbin type -P "$name") || continue
+        program=$(PATH=$unpacked/usr/bin:$unpacked/bin:$unpacked/usr/sbin:$unpacked/sbin type -P "$name") || continue
         printf '#!/bin/bash\nLD_LIBRARY_PATH=%q exec %q "$@"\n' "$libraries" "$program" >"$tools_dir/bin/$name"
         chmod +x "$tools_dir/bin/$name"
     done
