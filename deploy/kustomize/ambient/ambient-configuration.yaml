@@ -66,4 +66,4 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/configuration: "61db6247fd9583e4"
+        isthmus.dev/configuration: "1dfc94455e73bb80"

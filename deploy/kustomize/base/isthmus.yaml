@@ -625,7 +625,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "7ddf3ec70ec8d43c"
+        isthmus.dev/configuration: "91d91786bc6cc6b7"
         prometheus.io/scrape: "true"
         prometheus.io/port: "15020"
         prometheus.io/path: /metrics

@@ -46,4 +46,4 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/configuration: "b0dea30240376561"
+        isthmus.dev/configuration: "4a7adf73afd588ab"
