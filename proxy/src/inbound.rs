@@ -149,8 +149,8 @@ async fn serve_inner(
     let Ok(from) = stream.peer_addr() else { return RefusalReason::HalfOpen.count(&worker, "inbound") };
     let Some(accepted) = handshake(&worker, acceptor, &handshake_slots, stream, from).await.transpose() else { return };
     let identified = accepted.and_then(|stream| identify(&worker, stream, from, pod, dialled));
-    if let Ok((_, Caller { service: Some(called), .. }, _)) = &identified {
-        worker.shared.gates.until_open(&called.service).await;
+    if let Ok((protocol, Caller { service: Some(called), .. }, _)) = &identified {
+        worker.shared.gates.until_open(&called.service, *protocol).await;
     }
     match identified {
         Ok((InnerProtocol::Tcp, caller, stream)) if port_tls::is_required(&worker, &caller) => {

@@ -13,6 +13,7 @@
 mod arrival;
 mod checks;
 mod client;
+mod closing;
 mod denial;
 mod ext_authz;
 mod extensions;
@@ -39,7 +40,6 @@ pub(crate) use self::{
     extensions::Extensions,
     filters::{ask, normalize},
     jwt::denial as jwt_denial,
-    open_calls::review_on_changes,
     permit::Permit,
     trailers::without_fields,
 };
@@ -50,10 +50,18 @@ use self::{
 };
 use crate::{telemetry::Record, worker::Worker};
 
+/// Reviews the open calls of a worker whenever policies, trust or the gates of single-active services change.
+pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
+    isthmus_http::task::spawn(closing::follow_gates(Rc::clone(&worker)));
+    open_calls::review_on_changes(worker).await;
+}
+
 /// Admits a connection that carries requests, by its certificate and the mTLS mode.
 pub(crate) fn admit_http_connection(worker: &Rc<Worker>, arrival: Arrival) -> Result<Permit, Reason> {
     let passed = Passed::new(arrival.check_peer(worker)?);
     if fence::pass(worker, &arrival) != Access::Open {
+        // The connection is only answered with refusals, and a switchover need not wait for it.
+        arrival.client.passes.borrow_mut().clear();
         return Err(Reason::NotActive);
     }
     Ok(Permit::new(worker, arrival, Subject::HttpConnection, passed, Rc::default()))
@@ -110,6 +118,12 @@ pub(crate) fn is_fenced(worker: &Worker, arrival: &Arrival) -> bool {
     // It is not admitted yet, so nothing would end it for a switchover that waits.
     arrival.client.passes.borrow_mut().clear();
     access != Access::Open
+}
+
+/// Returns true if a request on an admitted connection is for a single-active service whose gate has closed since.
+pub(crate) fn has_closed(worker: &Worker, client: &Client) -> bool {
+    let passes = client.passes.borrow();
+    passes.keys().any(|service| worker.shared.gates.access(service).is_some_and(|(access, _)| access != Access::Open))
 }
 
 /// Returns true if the rules would deny a TCP connection, whatever an authorizer says. Nothing is recorded.

@@ -49,35 +49,43 @@ pub struct TlsParameters {
     pub cipher: &'static str,
 }
 
-impl<T: Transport + ?Sized> Transport for Box<T> {
-    fn reset(&self) {
-        (**self).reset();
-    }
+/// Implements [`Transport`] for a pointer to a transport.
+macro_rules! delegate {
+    ($pointer:ty) => {
+        impl<T: Transport + ?Sized> Transport for $pointer {
+            fn reset(&self) {
+                (**self).reset();
+            }
 
-    fn set_reset_on_close(&self, is_on: bool) {
-        (**self).set_reset_on_close(is_on);
-    }
+            fn set_reset_on_close(&self, is_on: bool) {
+                (**self).set_reset_on_close(is_on);
+            }
 
-    fn take_error(&self) -> Option<io::Error> {
-        (**self).take_error()
-    }
+            fn take_error(&self) -> Option<io::Error> {
+                (**self).take_error()
+            }
 
-    fn is_closed_by_peer(&self) -> bool {
-        (**self).is_closed_by_peer()
-    }
+            fn is_closed_by_peer(&self) -> bool {
+                (**self).is_closed_by_peer()
+            }
 
-    fn expect_more(&self) {
-        (**self).expect_more();
-    }
+            fn expect_more(&self) {
+                (**self).expect_more();
+            }
 
-    fn tcp(&self) -> Option<&TcpStream> {
-        (**self).tcp()
-    }
+            fn tcp(&self) -> Option<&TcpStream> {
+                (**self).tcp()
+            }
 
-    fn tls(&self) -> Option<TlsParameters> {
-        (**self).tls()
-    }
+            fn tls(&self) -> Option<TlsParameters> {
+                (**self).tls()
+            }
+        }
+    };
 }
+
+delegate!(Box<T>);
+delegate!(&mut T);
 
 impl Transport for TcpStream {
     fn reset(&self) {

@@ -33,13 +33,16 @@ use crate::{
         response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
     },
     routing::forward::{self, OutgoingRequest},
-    security::{self, Arrival, Denial},
+    security::{self, Arrival, Denial, Reason},
     telemetry::{
         Record, Reporter,
         head::{self, Head, is_grpc},
     },
     worker::Worker,
 };
+
+/// How long a standby answers the requests of a connection with refusals.
+const REFUSAL_TIME: Duration = Duration::from_secs(2);
 
 /// Serves HTTP requests for the application.
 pub(super) async fn proxy_http<S>(worker: Rc<Worker>, caller: Caller, stream: S)
@@ -50,6 +53,13 @@ where
     let ports = [arrival.destination.port()];
     let permit = match security::admit_http_connection(&worker, arrival) {
         Ok(permit) => permit,
+        Err(Reason::NotActive) => {
+            caller.record_refusal(&worker, Reason::NotActive);
+            // After a plain close, the client's sidecar could not know that its request has not been executed.
+            let service = InboundService { worker, caller: Rc::new(caller), is_refused: true };
+            let refusing = serve_http(stream, service, None, tokio::time::sleep(REFUSAL_TIME));
+            return drop(Box::pin(tokio::time::timeout(2 * REFUSAL_TIME, refusing)).await);
+        }
         Err(reason) => return caller.record_refusal(&worker, reason),
     };
     let has_sidecar = caller.has_sidecar();
@@ -70,7 +80,7 @@ where
             () = shared.readiness.until_unused(), if is_from_istio => tokio::time::sleep(DRAIN_PROPAGATION).await,
         }
     };
-    let service = InboundService { worker, caller: Rc::new(caller) };
+    let service = InboundService { worker, caller: Rc::new(caller), is_refused: false };
     permit.unless_terminated(pin!(serve_http(stream, service, patches(), shutdown))).await;
 }
 
@@ -78,11 +88,13 @@ where
 struct InboundService {
     worker: Rc<Worker>,
     caller: Rc<Caller>,
+    /// True if this cluster was a standby of the service when the connection came.
+    is_refused: bool,
 }
 
 impl Service for InboundService {
     fn call(&self, request: Request) -> impl Future<Output = Response> + 'static {
-        handle_request(Rc::clone(&self.worker), Rc::clone(&self.caller), request)
+        handle_request(Rc::clone(&self.worker), Rc::clone(&self.caller), self.is_refused, request)
     }
 
     fn idle_grace(&self) -> Duration {
@@ -101,11 +113,16 @@ impl Service for InboundService {
     }
 }
 
-async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, mut request: Request) -> Response {
+async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, is_refused: bool, mut request: Request) -> Response {
     let began = Instant::now();
     let own_metadata =
         caller.client.is_from_istio().then(|| istio::exchange_metadata(&worker, &caller, &mut request)).flatten();
-    let Some(application) = caller.application(&worker) else { return not_offered(&worker, &caller, began, &request) };
+    if is_refused || security::has_closed(&worker, &caller.client) {
+        return undelivered(&worker, &caller, began, &request, "now, because its cluster is not active");
+    }
+    let Some(application) = caller.application(&worker) else {
+        return undelivered(&worker, &caller, began, &request, "any more");
+    };
     add_missing_host(&mut request.head, || application.address.to_string());
     let offer = ReceivedOffer::take(&mut request, &caller);
     let version = set_caller(&worker, &mut request, &caller, application.address.port());
@@ -332,15 +349,15 @@ fn client_of_ingress(worker: &Worker, caller: &Caller, request: &Request) -> For
     request.head.headers.text_of(EXTERNAL_ADDRESS).parse().map_or(ForwardedClient::Peer, ForwardedClient::Named)
 }
 
-/// Answers a request for a service that this workload does not offer any more. The client's sidecar sends it elsewhere,
-/// and uses the connection no more.
-fn not_offered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &Request) -> Response {
+/// Answers a request for a service that this workload does not offer. The client's sidecar sends it elsewhere, and uses
+/// the connection no more.
+fn undelivered(worker: &Rc<Worker>, caller: &Caller, began: Instant, request: &Request, when: &str) -> Response {
     let headers = &request.head.headers;
     let record = caller.record(worker, &caller.application.borrow());
     let mut record = record.with_request(Head::new(&request.head), head::protocol(headers), 0);
     let name = &worker.shared.config.common.name;
-    let service = caller.service.as_ref().map(|called| called.service.to_string()).unwrap_or_default();
-    let detail = format!("{name} does not offer {service} any more");
+    let service = caller.service.as_ref().map_or("the service".into(), |called| called.service.to_string());
+    let detail = format!("{name} does not offer {service} {when}");
     let response = error_response(&mut record, ResponseFlag::UpstreamConnectionFailure, &detail);
     let mut response = Response { is_last: true, ..response };
     response.headers.append(NOT_OFFERED, b"true");

@@ -9,7 +9,7 @@ use isthmus_mesh::{
         filter::{Action, Direction, Filter, Filters, Level},
         security::{MtlsMode, PeerPolicy, Security},
     },
-    statement::single_active::Record,
+    statement::single_active::{Phase, Record},
 };
 use isthmus_runtime::{drain::Drain, identity::Identity};
 use serde_json::{from_value, json};
@@ -158,9 +158,13 @@ async fn filters_follow_the_labels_on_an_open_connection() {
 
 /// Makes a cluster the active cluster of a service that leads to these applications.
 fn activate(worker: &Worker, cluster: &str, applications: &[&TcpListener]) {
+    follow(worker, Record::initial(cluster.parse().unwrap()), applications);
+}
+
+fn follow(worker: &Worker, record: Record, applications: &[&TcpListener]) {
     let ports = applications.iter().map(|application| application.local_addr().unwrap().port()).collect();
     let fence = Fence {
-        record: Record::initial(cluster.parse().unwrap()),
+        record,
         round: 0,
         servers: ["db-0".to_owned()].into(),
         granted: [].into(),
@@ -191,6 +195,30 @@ async fn a_standby_ends_and_refuses_plaintext_connections_only_at_the_ports_of_i
         application.into_std().unwrap().accept().unwrap_err();
         let (_manager, other_port) = call(&worker, "hello\n").await;
         assert_eq!(other_port.accept().await.unwrap().0.read_u8().await.unwrap(), b'h');
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_planned_switchover_lets_an_open_request_finish_and_refuses_the_next_as_undelivered() {
+    run(async |worker| {
+        const REQUEST: &str = "POST / HTTP/1.1\r\nHost: a\r\ncontent-length: 0\r\n\r\n";
+        require_mtls(&worker.shared, &[("mtls".into(), "strict".into())]);
+        let (mut client, application) = call(&worker, REQUEST).await;
+        activate(&worker, "east", &[&application]);
+        let (mut server, _) = application.accept().await.unwrap();
+        server.read_u8().await.unwrap();
+        server.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+        let phase = Phase::Closing { to: "west".parse().unwrap() };
+        follow(&worker, Record { phase, ..Record::initial("east".parse().unwrap()) }, &[&application]);
+        assert!(!worker.shared.gates.reports()[0].is_closed);
+        client.write_all(REQUEST.as_bytes()).await.unwrap();
+        let mut responses = String::new();
+        client.read_to_string(&mut responses).await.unwrap();
+        assert!(
+            responses.starts_with("HTTP/1.1 204") && responses.contains("its cluster is not active"),
+            "{responses}"
+        );
     })
     .await;
 }

@@ -146,6 +146,7 @@ pub(super) async fn to_address(
             upstream: Arc::clone(&upstream.name),
             guard: None,
             on_end: OnEnd::default(),
+            is_undelivered: false,
         },
         Err(error) => Outcome::from_error(error),
     };

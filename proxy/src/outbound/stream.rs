@@ -1,6 +1,8 @@
 //! TCP connections of clients: selects their route, opens a stream to its destination, copies the bytes and records
 //! them.
 
+mod abandoned;
+
 use std::{future::poll_fn, net::SocketAddr, rc::Rc, sync::Arc, task::Poll, time::Instant};
 
 use futures_util::future::OptionFuture;
@@ -151,10 +153,13 @@ impl ServiceConnection {
             client.reset();
             return self.record_failure(worker);
         };
-        let OpenedStream { mut stream, peer, upstream, guard, open, .. } = opened;
-        // A client that has given up during a switchover repeats its write on another connection.
-        if !worker.shared.gates.is_empty() && client.take_error().is_some() {
+        let OpenedStream { mut stream, peer, upstream, guard, open, was_held, .. } = opened;
+        let client = &mut Rewind::new(client);
+        if was_held && Box::pin(abandoned::has_left(client)).await {
+            client.reset();
             stream.reset();
+            record.flag = Some(ResponseFlag::DownstreamConnectionTermination);
+            record.details.failure = Some(abandoned::REASON.into());
             return record_end(worker, record, began);
         }
         record.upstream = upstream;
@@ -213,10 +218,18 @@ pub(crate) async fn proxy_to_service<S>(
     {
         downstream = Downstream::new(&worker.shared.outputs.workload, &client, &server_name);
     }
-    ServiceConnection::open(&worker, Called { state: &state, scope }, port, downstream)
-        .await
-        .proxy(&worker, &mut client)
-        .await;
+    let called = Called { state: &state, scope };
+    let gates = &worker.shared.gates;
+    let service = &state.service.name;
+    let connection = tokio::select! {
+        biased;
+        connection = ServiceConnection::open(&worker, called, port, Rc::clone(&downstream)) => connection,
+        () = abandoned::leaves(&mut client, gates, service), if gates.has(service) => {
+            let reason = (ResponseFlag::DownstreamConnectionTermination, abandoned::REASON.into());
+            ServiceConnection::unroutable(&worker, Some(called), port, downstream, reason)
+        }
+    };
+    connection.proxy(&worker, &mut client).await;
 }
 
 /// Returns true if the route of a connection depends on its ClientHello. The server of a port that is declared as TCP

@@ -4,6 +4,7 @@ mod budget;
 pub(crate) mod buffered;
 pub(crate) mod deadline;
 pub(crate) mod grpc;
+pub(crate) mod held;
 pub(crate) mod messages;
 pub(crate) mod replay;
 #[cfg(test)]

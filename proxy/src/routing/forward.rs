@@ -16,6 +16,7 @@
 //! | `plain` | sending without mTLS, to the application and to hosts outside the mesh |
 //! | `workload` | the connection to an address, with mTLS if a pod with a sidecar has it |
 //! | `tcp` | the same loop for a TCP stream |
+//! | `switchover` | holds both while a single-active service changes its cluster |
 //! | `stream_opener` | opens inner connections through a local gateway |
 //! | `prewarm`, `wait_for_path` | a connection to the fallback cluster; a short wait if no cluster can be reached |
 //! | `attempt_error`, `outcome`, `refusal` | what failed, the result, and its text |
@@ -90,11 +91,23 @@ impl From<Request> for OutgoingRequest {
 
 /// Sends a request to a service.
 pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: Request) -> Outcome {
+    if switchover::is_held(worker, target) {
+        // Boxed, because it is rare.
+        return Box::pin(switchover::forward(worker, target, request)).await;
+    }
+    send(worker, target, &OutgoingRequest::from(request)).await
+}
+
+/// Makes the attempts that one state of the service allows.
+async fn send(worker: &Rc<Worker>, target: &Target<'_>, request: &OutgoingRequest) -> Outcome {
     let affinity = Affinity::of(worker, target, Some(&request.head));
     let hash = affinity.as_ref().map(|affinity| affinity.hash);
     let Some((priorities, chosen)) = target.choose_priority(hash) else {
         target.record_refusal();
-        return Outcome::failed(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target));
+        return Outcome {
+            is_undelivered: true,
+            ..Outcome::failed(ResponseFlag::NoHealthyUpstream, no_usable_endpoint(target))
+        };
     };
     let admission = match target.breaker {
         Some(breaker) => Some(breaker.admit_request(target.is_multiplexed(&request.head)).await),
@@ -104,15 +117,14 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
         target.record_refusal();
         return Outcome::from_error(overflow.into());
     }
-    let request = OutgoingRequest::from(request);
     // A mirrored copy must not take the memory in which other requests keep their bodies for a retry.
     if target.is_mirror {
         request.body.stay_out_of_budget();
     }
-    let tally = Tally::new(worker, target, &request);
+    let tally = Tally::new(worker, target, request);
     let attempting = pin!(async {
-        let offers = Offers::new(target, priorities, chosen, &request, &tally);
-        let mut attempts = Attempts::new(worker, target, priorities, &request, hash, &tally, offers);
+        let offers = Offers::new(target, priorities, chosen, request, &tally);
+        let mut attempts = Attempts::new(worker, target, priorities, request, hash, &tally, offers);
         match attempts.run(chosen).await {
             ControlFlow::Break(outcome) => outcome,
             // Boxed, because it is rare.

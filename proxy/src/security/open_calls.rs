@@ -12,13 +12,10 @@ use std::{
 };
 
 use isthmus_http::{Body, Exchange, Request, RequestHead};
-use isthmus_mesh::single_active::Access;
 
 use super::{
     arrival::Arrival,
     checks::{Checks, Passed},
-    denial::Reason,
-    fence,
 };
 use crate::{
     protocol::response::unknown_peer,
@@ -129,7 +126,7 @@ impl OpenCall {
         }
     }
 
-    fn terminate(&self, worker: &Worker, reason: &str, details: &str) {
+    pub(super) fn terminate(&self, worker: &Worker, reason: &str, details: &str) {
         if self.decisions.denial.set(details.into()).is_ok() {
             tracing::debug!(client = %self.arrival.client, details, "an open call is terminated");
             worker.telemetry.borrow().metrics.terminated.with_label_values(&[reason]).inc();
@@ -156,9 +153,8 @@ fn bare_record(worker: &Worker, head: &Rc<RequestHead>) -> Record {
 
 /// Reviews the open calls of this worker after each change of policies, of roots and revocation lists, or of the
 /// listeners.
-pub(crate) async fn review_on_changes(worker: Rc<Worker>) {
+pub(super) async fn review_on_changes(worker: Rc<Worker>) {
     isthmus_http::task::spawn(follow_exports(Rc::clone(&worker)));
-    isthmus_http::task::spawn(follow_gates(Rc::clone(&worker)));
     let shared = &worker.shared;
     let (mut policies, mut servers) = (shared.policies.changes(), shared.servers.changes());
     let mut trust = shared.connector.identity().trust_changes();
@@ -197,21 +193,7 @@ async fn follow_exports(worker: Rc<Worker>) {
     }
 }
 
-/// Terminates the calls to single-active services that this cluster may not serve any more.
-async fn follow_gates(worker: Rc<Worker>) {
-    let mut changes = worker.shared.gates.changes();
-    loop {
-        for call in open_calls(&worker).filter(|call| fence::pass(&worker, &call.arrival) == Access::Closed) {
-            call.terminate(&worker, Reason::NotActive.label(), Reason::NotActive.details());
-        }
-        tokio::select! {
-            Ok(()) = changes.changed() => {}
-            () = worker.shared.drain.closed() => return,
-        }
-    }
-}
-
-fn open_calls(worker: &Worker) -> impl Iterator<Item = Rc<OpenCall>> + use<> {
+pub(super) fn open_calls(worker: &Worker) -> impl Iterator<Item = Rc<OpenCall>> + use<> {
     let own = (worker.shared.id, 0)..=(worker.shared.id, u64::MAX);
     OPEN.with_borrow(|open| open.range(own).filter_map(|(_, call)| call.upgrade()).collect::<Vec<_>>()).into_iter()
 }

@@ -1,12 +1,13 @@
 //! The gates of this workload for single-active services ([`isthmus_mesh::single_active`]). All workers share them.
-//! They are read once for each connection, and never for a request.
+//! Only the connections and requests of single-active services take their lock.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
+use arc_swap::ArcSwap;
 use isthmus_mesh::{
     model::{Fences, Resource},
     name::{ClusterName, ServiceName},
@@ -18,10 +19,12 @@ use isthmus_wire::feed::FenceReport;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// How long a client's connection waits for the end of a switchover, which includes the promotion of a database.
+use crate::upstream::inner_protocol::InnerProtocol;
+
+/// How long a client's connection or request waits for the end of a switchover, which includes the promotion of a database.
 const MAX_HOLD: Duration = Duration::from_secs(60);
 /// How long the serving side lets a connection wait. Its client may have learnt of the release first.
-const MAX_OPENING: Duration = Duration::from_secs(5);
+pub(crate) const MAX_OPENING: Duration = Duration::from_secs(5);
 
 /// How long a connection that has failed waits for the news of a switchover.
 const MAX_LAG: Duration = Duration::from_secs(1);
@@ -36,14 +39,22 @@ struct Entry {
     /// The ports at which this workload is an endpoint of the service.
     ports: BTreeSet<u16>,
     term: Term,
+    /// When the term has last changed.
+    changed_at: Option<Instant>,
     is_server: bool,
     is_switching: bool,
+    /// True while the active cluster closes for a planned switchover.
+    is_handing_over: bool,
+    /// True while this cluster has taken over, and waits for the release.
+    is_taking_over: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Gates {
     staged: Mutex<Option<Fences>>,
     entries: Mutex<BTreeMap<ServiceName, Entry>>,
+    /// The keys of `entries`.
+    services: ArcSwap<BTreeSet<ServiceName>>,
     changes: watch::Sender<()>,
 }
 
@@ -70,10 +81,17 @@ impl Gates {
             let entry = entries.entry(service).or_insert_with(|| Entry { gate, ..Entry::default() });
             entry.gate.follow(&fence, cluster, fastrand::u64(..));
             entry.ports = fence.ports.get(proxy).cloned().unwrap_or_default();
-            entry.term = fence.record.term;
+            if std::mem::replace(&mut entry.term, fence.record.term) != fence.record.term {
+                entry.changed_at = Some(Instant::now());
+            }
             entry.is_server = fence.servers.contains(proxy);
             entry.is_switching = fence.record.phase != Phase::Serving;
+            entry.is_handing_over =
+                matches!(fence.record.phase, Phase::Closing { .. }) && fence.record.active == *cluster;
+            entry.is_taking_over =
+                matches!(fence.record.phase, Phase::Holding { .. }) && fence.record.active == *cluster;
         }
+        self.services.store(Arc::new(entries.keys().cloned().collect()));
         self.changes.send_replace(());
     }
 
@@ -82,11 +100,25 @@ impl Gates {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.lock().is_empty()
+        self.services.load().is_empty()
     }
 
     pub(crate) fn has(&self, service: &ServiceName) -> bool {
-        self.entries.lock().contains_key(service)
+        self.services.load().contains(service)
+    }
+
+    pub(crate) fn is_switching(&self, service: &ServiceName) -> bool {
+        self.entries.lock().get(service).is_some_and(|entry| entry.is_switching)
+    }
+
+    /// Returns true while the proxies of the server may still be opening after a switchover.
+    pub(crate) fn has_just_changed(&self, service: &ServiceName) -> bool {
+        self.entries.lock().get(service).and_then(|entry| entry.changed_at).is_some_and(|at| at.elapsed() < MAX_OPENING)
+    }
+
+    /// Returns true if this cluster closes a service for a planned switchover, which waits for its proxies.
+    pub(crate) fn is_handing_over(&self, service: &ServiceName) -> bool {
+        self.entries.lock().get(service).is_some_and(|entry| entry.is_handing_over)
     }
 
     /// Returns the single-active services that lead to a port of this workload.
@@ -101,7 +133,7 @@ impl Gates {
         self.entries.lock().get(service).map(|entry| (entry.gate.access(), Arc::clone(&entry.pass)))
     }
 
-    /// Holds a client's connection during a switchover. Returns true if it has waited.
+    /// Holds a client's connection or request during a switchover. Returns true if it has waited.
     pub(crate) async fn hold(&self, service: &ServiceName) -> bool {
         self.wait_while(service, MAX_HOLD, |entry| entry.is_switching).await
     }
@@ -117,9 +149,13 @@ impl Gates {
     }
 
     /// Lets an inbound connection wait if this proxy may be about to open, also because a switchover is taken back.
-    pub(crate) async fn until_open(&self, service: &ServiceName) {
-        self.wait_while(service, MAX_OPENING, |entry| entry.is_switching || entry.gate.access() == Access::Pending)
-            .await;
+    pub(crate) async fn until_open(&self, service: &ServiceName, protocol: InnerProtocol) {
+        let may_open = |entry: &Entry| match protocol {
+            InnerProtocol::Tcp => entry.is_switching,
+            // Its request has been sent already, and only a refusal lets the client's sidecar take it to the new cluster.
+            _ => entry.is_taking_over,
+        };
+        self.wait_while(service, MAX_OPENING, |entry| may_open(entry) || entry.gate.access() == Access::Pending).await;
     }
 
     async fn wait_while(&self, service: &ServiceName, limit: Duration, condition: impl Fn(&Entry) -> bool) -> bool {

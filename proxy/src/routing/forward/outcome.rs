@@ -27,6 +27,8 @@ pub(crate) struct Outcome {
     pub(crate) guard: Guard,
     /// Counts a response that fails in its body or its trailers.
     pub(crate) on_end: OnEnd,
+    /// True if no application has got the request, and its body is still whole.
+    pub(crate) is_undelivered: bool,
 }
 
 impl Outcome {
@@ -40,21 +42,31 @@ impl Outcome {
             upstream,
             guard: Some(guard),
             on_end: OnEnd::default(),
+            is_undelivered: false,
         }
     }
 
     pub(crate) fn failed(flag: ResponseFlag, detail: String) -> Self {
-        let response = Err(flag);
-        let upstream = "".into();
-        Self { response, flag: None, detail, reset: None, peer: None, upstream, guard: None, on_end: OnEnd::default() }
+        Self { detail, ..Self::without_upstream(Err(flag)) }
     }
 
     /// Returns the outcome of a request that the proxy answers itself.
     pub(crate) fn local(response: Response, flag: Option<ResponseFlag>) -> Self {
-        let response = Ok(response);
-        let detail = String::new();
-        let upstream = "".into();
-        Self { response, flag, detail, reset: None, peer: None, upstream, guard: None, on_end: OnEnd::default() }
+        Self { flag, ..Self::without_upstream(Ok(response)) }
+    }
+
+    fn without_upstream(response: Result<Response, ResponseFlag>) -> Self {
+        Self {
+            response,
+            flag: None,
+            detail: String::new(),
+            reset: None,
+            peer: None,
+            upstream: "".into(),
+            guard: None,
+            on_end: OnEnd::default(),
+            is_undelivered: false,
+        }
     }
 
     /// Returns the outcome of a request whose last attempt failed.

@@ -40,6 +40,8 @@ pub(super) struct RetryState {
     in_flight: Option<Counted>,
     /// Why a retry that the policy asks for was not made.
     pub(super) denial: Option<ResponseFlag>,
+    /// True once an attempt may have reached an application.
+    pub(super) may_be_delivered: bool,
     /// True once an application has broken its connection on this request.
     has_crashed: bool,
     /// True if earlier requests have used up the retries of the service.
@@ -59,6 +61,7 @@ impl RetryState {
         broken: Option<DirectConnection>,
         is_safe: bool,
     ) -> Result<Retry, NoRetry> {
+        self.may_be_delivered |= end != AttemptEnd::Undelivered;
         let retries = target.retries;
         let retry = retry::decide(retries, end, is_safe).ok_or(NoRetry::NotInPolicy)?;
         if !request.body.reserve() {

@@ -67,6 +67,8 @@ pub(crate) struct OpenedStream {
     pub(crate) guard: Guard,
     /// Counts as an open connection of its cluster. It is set once the attempts are over.
     pub(crate) open: Option<OpenConnection>,
+    /// True if the client has waited for a switchover.
+    pub(crate) was_held: bool,
 }
 
 impl OpenedStream {
@@ -261,6 +263,7 @@ pub(crate) async fn open_direct(
                 stats: Arc::clone(stats),
                 guard: Some(Box::new(guard)),
                 open: None,
+                was_held: false,
             };
             opened.confirmed(opening.when).await
         }
@@ -369,5 +372,6 @@ async fn open_through_gateway(
         upstream: accept.endpoint_id.into(),
         guard: None,
         open: None,
+        was_held: false,
     })
 }

@@ -102,6 +102,10 @@ impl Attempts<'_> {
 
     /// Returns the outcome for the client when no upstream is left.
     pub(super) fn failure(&mut self) -> Outcome {
+        Outcome { is_undelivered: !self.retry_state.may_be_delivered, ..self.last_outcome() }
+    }
+
+    fn last_outcome(&mut self) -> Outcome {
         if self.retry_state.is_retried() {
             self.worker.shared.admissions.note_failed_retries(now());
         }
