@@ -97,6 +97,9 @@ impl Member {
             replicated_epoch: Some(replicated.epoch),
             replicated_number: replicated.number,
             joint_consensus: sets.len() > 1,
+            expelled: self.is_copy()
+                || self.check_not_dismissed().is_err()
+                || self.store.member(self.cluster()).is_some_and(|record| record.ejected),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_base::wall_clock::unix_ms;
+use isthmus_types::statement::Content;
 use isthmus_wire::federation::session_frame::Body;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -56,7 +57,7 @@ pub(crate) struct TakeoverProgress {
     operators: BTreeSet<String>,
     /// The survivors whose agreement is missing, each with the reason.
     waiting_for: Vec<Value>,
-    /// The failover policies of the lost clusters, which end with them.
+    /// The failover policies of the lost clusters. Control goes on following those that have constraints or `singleActive`.
     ending: Vec<Value>,
 }
 
@@ -164,7 +165,11 @@ impl Member {
         let of_lost = self.store.statements().into_iter().filter(|one| plan.lost.contains_key(&one.cluster));
         let ending = of_lost.filter(|one| one.key.starts_with("failover-policy/"));
         let ending = ending.map(|statement| {
-            let content = serde_json::from_slice::<Value>(&statement.content).ok();
+            let content = Content::decode(&statement.content).ok().map(|mut content| {
+                // Without a readable extension, the rest of the policy is still worth printing.
+                let _ = content.extend(&statement.extension);
+                content
+            });
             json!({ "cluster": statement.cluster, "key": statement.key, "content": content })
         });
         let ending = ending.collect();
