@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::FromArgMatches;
 use clap_complete::{CompleteEnv, env::Shells};
-use isthmus_args::{Cli, Command, FederationArgs, RoleCommand};
+use isthmus_args::{Cli, Command, FederationArgs, LaterOptions, RoleCommand};
 
 /// Environment variable with the name of the shell that requests completions. The script of [`Command::Completion`]
 /// sets it.
@@ -43,24 +43,27 @@ fn main() -> ExitCode {
     }
     // Prints completions and exits if a shell requests them.
     CompleteEnv::with_factory(command_line).var(COMPLETION_VARIABLE).complete();
-    let cli = Cli::from_arg_matches(&command_line().get_matches()).unwrap_or_else(|error| error.exit());
-    program::run(|| dispatch(cli))
+    let matches = command_line().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let later = LaterOptions::from_matches(&matches).unwrap_or_else(|error| error.exit());
+    program::run(|| dispatch(cli, &later))
 }
 
 fn command_line() -> clap::Command {
     isthmus_args::command().version(program::VERSION)
 }
 
-fn dispatch(cli: Cli) -> anyhow::Result<()> {
-    let (command, state) = (cli.command, cli.state_dir);
-    let contexts = cli
-        .contexts
-        .or_current(isthmus_kubernetes::kubectl::kubeconfig::current_context, &command, || state.has_mesh());
+fn dispatch(cli: Cli, later: &LaterOptions) -> anyhow::Result<()> {
+    let Cli { command, state_dir: state, mut contexts } = cli;
+    if !later.change_mesh() {
+        contexts = contexts
+            .or_current(isthmus_kubernetes::kubectl::kubeconfig::current_context, &command, || state.has_mesh());
+    }
     contexts.check_supported(&command)?;
     contexts.check_state_dir(&command, &state)?;
     match command {
         Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => {
-            isthmus_commands::run(command, contexts, state, program::VERSION)
+            isthmus_commands::run_with(command, later, contexts, state, program::VERSION)
         }
         #[cfg(target_os = "linux")]
         Command::Role(role) => roles::run(role),
@@ -76,7 +79,7 @@ fn dispatch(cli: Cli) -> anyhow::Result<()> {
         Command::CniPlugin => cni_plugin::run(),
         Command::Completion { shell } => print_completion(shell),
         Command::Man { directory } => man::write_pages(command_line(), &directory),
-        command => isthmus_commands::run(command, contexts, state, program::VERSION),
+        command => isthmus_commands::run_with(command, later, contexts, state, program::VERSION),
     }
 }
 

@@ -56,6 +56,8 @@ pub(crate) fn router(reconciler: Handle, authors: Authors) -> Router {
         .route("/api/rollouts", get(rollouts))
         .route("/api/rollouts/skips", post(skip_in_rollouts))
         .route("/api/switchovers", get(switchovers::list).post(switchovers::step))
+        .route("/api/switchovers/claims", post(switchovers::claim))
+        .route("/api/switchovers/ends", post(switchovers::end))
         .route("/api/speaker", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.publisher)))
         .layer(Extension(authors))
         .with_state(reconciler)

@@ -67,6 +67,22 @@ impl HealthTracker {
         Some((tracked.record.share <= 0.0, tracked.record.health, tracked.detector.decision().reason))
     }
 
+    /// Returns the health of each remote cluster by its present signals. The decisions about traffic lag behind these, and
+    /// say nothing about a witness or in a witness, because no path leads there.
+    pub(crate) fn liveness(&self, now: u64) -> BTreeMap<ClusterName, ClusterHealth> {
+        let of = |tracked: &TrackedCluster| {
+            let age = tracked.detector.last_heartbeat_at().map(|at| Duration::from_millis(now).saturating_sub(at));
+            let is_heard = age.is_some_and(|age| age < isthmus_mesh::failover::HEARTBEAT_TIMEOUT);
+            match (tracked.record.health, tracked.detector.has_path()) {
+                (ClusterHealth::Unknown, true) if is_heard => ClusterHealth::Healthy,
+                (ClusterHealth::Unknown, false) if is_heard => ClusterHealth::PathDown,
+                (ClusterHealth::Down, true) => ClusterHealth::ControlUnreachable,
+                (health, _) => health,
+            }
+        };
+        self.clusters.iter().map(|(name, tracked)| (name.clone(), of(tracked))).collect()
+    }
+
     /// Returns for how long the path and the heartbeats of a cluster must hold before it is used again.
     #[must_use]
     pub fn stable_time(&self, cluster: &ClusterName) -> Duration {

@@ -141,9 +141,9 @@ impl Kubernetes {
         SharedSecret::new(&self.client, &self.namespace, FEDERATION_KEY_SECRET.0, FEDERATION_KEY_SECRET.1)
     }
 
-    /// Returns the ConfigMap with the records of single-active services.
-    pub(crate) fn active_clusters(&self) -> StateConfigMap {
-        StateConfigMap::new(&self.client, &self.namespace, "isthmus-active-clusters")
+    /// Returns a ConfigMap for state that outlives the pods of control.
+    pub(crate) fn state_config_map(&self, name: &'static str) -> StateConfigMap {
+        StateConfigMap::new(&self.client, &self.namespace, name)
     }
 
     /// Returns the plugin CA that was found at the start.

@@ -46,6 +46,7 @@ mod commit;
 pub mod config;
 pub mod dashboard;
 pub mod dns;
+mod durable;
 pub mod error;
 pub mod failover;
 pub mod federation;

@@ -18,6 +18,7 @@ mod finding_log;
 mod first_seen;
 pub mod gauges;
 mod handle;
+mod inheritance;
 mod input;
 mod node_pods;
 mod observation;
@@ -64,6 +65,7 @@ use self::{
 use crate::{
     api::PublisherStatus,
     clients::Clients,
+    durable::Store,
     failover::{self, ActiveState, Failover},
     health::{self, HealthTracker, KnownAddresses},
     metrics::Metrics,
@@ -110,6 +112,8 @@ pub struct Reconciler {
     resolved_addresses: ResolvedAddresses,
     state_files: StateFiles,
     outputs: Outputs,
+    link: handle::Link,
+    calls: mpsc::Receiver<handle::Call>,
     metrics: Metrics,
     started_at: Instant,
     snapshot_cache: SnapshotCache,
@@ -120,7 +124,10 @@ pub struct Reconciler {
     health: HealthTracker,
     known_addresses: KnownAddresses,
     failover: Failover,
-    record_store: failover::single_active::store::Store,
+    active_clusters: Store<failover::single_active::store::ActiveClusters>,
+    /// The store that a program has attached with [`Input::RecordStore`].
+    record_store: Option<watch::Sender<failover::single_active::store::StoreRequest>>,
+    inherited: inheritance::InheritedPolicies,
     rollouts: Rollouts,
     rollout_answers: watch::Sender<Option<Answers>>,
     /// True if there may be other replicas.
@@ -168,14 +175,19 @@ impl Reconciler {
         let known_addresses = disk::load_cache(state_files.known_addresses.path(), persist::DISK_VERSION)?;
         let export_times = disk::load_cache(state_files.export_times.path(), persist::DISK_VERSION)?;
         let rollouts = disk::load_cache(state_files.rollouts.path(), persist::DISK_VERSION)?;
+        let (call_sender, calls) = mpsc::channel(QUEUE_CAPACITY);
         Ok(Self {
+            link: handle::Link { calls: call_sender, annex: watch::Sender::default() },
+            calls,
             known_addresses: KnownAddresses::from_saved(known_addresses.unwrap_or_default()),
             replicated: false,
             awaits_peer_state: health.is_none() && failover.is_none(),
             health: HealthTracker::from_saved(settings.cluster.clone(), health.unwrap_or_default()),
             failover: Failover::from_saved(settings.cluster.clone(), failover.unwrap_or_default()),
             rollouts: Rollouts::from_saved(settings.cluster.clone(), rollouts.unwrap_or_default()),
-            record_store: Default::default(),
+            active_clusters: Store::default(),
+            record_store: None,
+            inherited: Default::default(),
             rollout_answers: watch::Sender::new(None),
             configured: settings.core.clone(),
             resolved_addresses: ResolvedAddresses::default(),
@@ -224,6 +236,7 @@ impl Reconciler {
                     Some(input) => self.handle(input),
                     None => break,
                 },
+                Some(call) = self.calls.recv() => call(&mut self),
                 _ = ticks.tick() => self.tick(),
                 () = sleep_until(compile_at) => {
                     let Some(compiled) = self.compile_on_thread().await else { return };
@@ -282,7 +295,7 @@ impl Reconciler {
         self.prepare_heartbeat();
         if evaluation.changed
             || have_endpoints_changed
-            || self.failover.single_active.is_due(now)
+            || self.failover.single_active.is_due(&self.health, now)
             || self.is_first_compile_due()
             || self.compiled.is_address_due(unix_ms())
         {

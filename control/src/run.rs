@@ -1,7 +1,7 @@
 //! The control process: opens its state, starts the reconciler and the tasks around it, and drains.
 
-mod record_store;
 mod startup;
+mod stores;
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use isthmus_wire::{
 };
 use tokio::task::JoinSet;
 
-use self::{record_store::RecordStore, startup::Startup};
+use self::startup::Startup;
 use crate::{
     admin,
     author::Authors,
@@ -83,8 +83,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let startup = startup.with_ambient(cluster.as_ref().map(Kubernetes::ambient_channels).unwrap_or_default());
     let history = cluster.is_some().then(|| startup.history_source());
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
-    let (reconciler, active_state, exchange) = startup.start_tasks(&mut tasks).await?;
-    tasks.spawn(RecordStore::new(&config, cluster.as_ref()).run(reconciler.clone(), drain.clone()));
+    let (reconciler, active_state, exchange) = startup.start_tasks(cluster.as_ref(), &mut tasks).await?;
     let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
     tasks.spawn(key_store.record_members(exchange.clone(), drain.clone()));
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));

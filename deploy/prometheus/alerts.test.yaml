@@ -62,6 +62,36 @@ tests:
             exp_annotations:
               summary: east sends most requests for shop/cart to a later tier
               runbook: docs/alerts/service-failed-over.md
+  - name: IsthmusSecondWriter
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_control_single_active_problems{job="mesh",instance="a",service="shop/db",kind="standbyOpen"}'
+        values: _x30 1x30
+    alert_rule_test:
+      - {alertname: IsthmusSecondWriter, eval_time: 30m}
+      - alertname: IsthmusSecondWriter
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: critical, local_cluster: east, service: shop/db}
+            exp_annotations:
+              summary: east finds that shop/db may have two writers
+              runbook: docs/alerts/second-writer.md
+  - name: IsthmusNoActiveCluster
+    interval: 1m
+    input_series:
+      - *component
+      - series: 'isthmus_control_single_active_problems{job="mesh",instance="a",service="shop/db",kind="noActiveCluster"}'
+        values: _x30 1x30
+    alert_rule_test:
+      - {alertname: IsthmusNoActiveCluster, eval_time: 31m}
+      - alertname: IsthmusNoActiveCluster
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: critical, local_cluster: east, service: shop/db}
+            exp_annotations:
+              summary: east finds that no cluster serves shop/db
+              runbook: docs/alerts/no-active-cluster.md
   - name: IsthmusQuorumLost
     interval: 1m
     input_series:

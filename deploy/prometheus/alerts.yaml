@@ -47,6 +47,28 @@ groups:
         annotations:
           summary: "{{ $labels.local_cluster }} sends most requests for {{ $labels.service }} to a later tier"
           runbook: docs/alerts/service-failed-over.md
+      - alert: IsthmusSecondWriter
+        expr: |
+          max by (local_cluster, service) (
+            isthmus_control_single_active_problems{kind=~"twoPrimaries|standbyOpen"}
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.local_cluster }} finds that {{ $labels.service }} may have two writers"
+          runbook: docs/alerts/second-writer.md
+      - alert: IsthmusNoActiveCluster
+        expr: |
+          max by (local_cluster, service) (
+            isthmus_control_single_active_problems{kind="noActiveCluster"}
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.local_cluster }} finds that no cluster serves {{ $labels.service }}"
+          runbook: docs/alerts/no-active-cluster.md
       - alert: IsthmusQuorumLost
         expr: |
           max by (local_cluster) (

@@ -3,9 +3,10 @@
 import itertools
 import json
 import os
+import time
 
 from guide import Guide, run_commands, steps
-from kube import ROOT, Failed, eventually, run
+from kube import ROOT, Failed, Json, eventually, run
 from local_mesh import (
     CLUSTERS,
     DOMAIN,
@@ -56,25 +57,59 @@ def under_load(mesh: Mesh) -> None:
 def patroni(mesh: Mesh) -> None:
     """writers follow a switchover of Patroni, and its failover after a crash, and no acknowledged write is lost"""
     require("pg_config", "psql", "patroni", "etcd")
-    mesh.up(members("pg", 5432, 8008))
-    mesh.apply(single_active("pg", "FollowReadiness"))
-    urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://etcd.{DOMAIN}:2379"]
-    mesh.start(EUROPE, "etcd", ["etcd", *urls], [2379])
-    start_patroni(mesh, EAST)
-    writers = start_writers(mesh)
-    west = start_patroni(mesh, WEST)
-    control = ["patronictl", "-c", str(mesh.folder / f"patroni-{EAST}.yaml")]
-
-    def has_standby() -> bool:
-        return "Sync Standby" in mesh.call(EUROPE, *control, "list")
-
-    eventually(f"{WEST} is a synchronous standby", has_standby, pause=2)
-    mesh.call(EUROPE, *control, "switchover", "--candidate", WEST, "--force")
+    _, west, writers = start_patroni_pair(mesh, single_active("pg", "FollowReadiness"))
+    patronictl(mesh, "switchover", "--candidate", WEST, "--force")
     expect_writes(mesh, writers, WEST)
-    eventually(f"{EAST} is a synchronous standby", has_standby, pause=2)
+    await_standby(mesh, EAST)
     west.kill()
     expect_writes(mesh, writers, EAST)
     expect_no_loss(mesh, writers)
+
+
+def patroni_loses_cluster(mesh: Mesh) -> None:
+    """writers follow Patroni without a command when the cluster of the primary is lost"""
+    require("pg_config", "psql", "patroni", "etcd")
+    policy = single_active("pg", "FollowReadiness")
+    policy["metadata"]["annotations"] = {"isthmus.dev/manager-fences": "true"}
+    east, _, writers = start_patroni_pair(mesh, policy)
+    survivors = writers[1:]
+    mesh.isthmus("cluster", "kill", EAST)
+    east.kill()
+    log = f"pg-{WEST}-*.err"
+
+    def is_promoted() -> bool:
+        return any("promoted self to leader" in file.read_text() for file in mesh.folder.glob(log))
+
+    eventually(f"Patroni promotes {WEST}", is_promoted, pause=0.05)
+    promoted = time.monotonic()
+    written = [len(writer.lines()) for writer in survivors]
+    eventually(
+        "all write again", lambda: all(len(one.lines()) > rows for one, rows in zip(survivors, written, strict=True)), pause=0.05
+    )
+    print(f"   clients write again {time.monotonic() - promoted:.1f} s after the promotion")
+    expect_writes(mesh, survivors, WEST)
+    expect_no_loss(mesh, writers)
+
+
+def start_patroni_pair(mesh: Mesh, policy: Json) -> tuple[Program, Program, list[Program]]:
+    """Returns the primary in us-east, its synchronous standby in us-west, and the writers."""
+    mesh.up(members("pg", 5432, 8008))
+    mesh.apply(policy)
+    urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://etcd.{DOMAIN}:2379"]
+    mesh.start(EUROPE, "etcd", ["etcd", *urls], [2379])
+    east = start_patroni(mesh, EAST)
+    writers = start_writers(mesh)
+    west = start_patroni(mesh, WEST)
+    await_standby(mesh, WEST)
+    return east, west, writers
+
+
+def patronictl(mesh: Mesh, *arguments: str) -> str:
+    return mesh.call(EUROPE, "patronictl", "-c", mesh.folder / f"patroni-{EAST}.yaml", *arguments)
+
+
+def await_standby(mesh: Mesh, cluster: str) -> None:
+    eventually(f"{cluster} is a synchronous standby", lambda: "Sync Standby" in patronictl(mesh, "list"), pause=2)
 
 
 def start_patroni(mesh: Mesh, cluster: str) -> Program:

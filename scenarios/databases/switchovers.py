@@ -32,7 +32,7 @@ def switchovers(mesh: Mesh) -> None:
 
 
 def lost_cluster(mesh: Mesh) -> None:
-    """a switchover is forced without a quorum, and the new cluster serves alone after all its processes have restarted"""
+    """a switchover is forced without a quorum, and the new cluster asks for it again after all its processes have restarted"""
     writers = start(mesh, "Manual")
     for cluster in [EAST, EUROPE]:
         mesh.isthmus("cluster", "kill", cluster)
@@ -41,6 +41,8 @@ def lost_cluster(mesh: Mesh) -> None:
     mesh.isthmus("cluster", "kill", WEST)
     mesh.isthmus("cluster", "start", WEST)
     mesh.isthmus("cluster", "kill", WEST, "--only", "federation")
+    eventually("us-west asks for a command", lambda: f"--to {WEST} --force" in mesh.isthmus("switchover", "ledger.default"))
+    switch(mesh, WEST, "--force")
     expect_writes([mesh.start(WEST, "late", WRITER)], WEST)
     for cluster in [WEST, EUROPE, EAST]:
         mesh.isthmus("cluster", "start", cluster)

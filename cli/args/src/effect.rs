@@ -72,8 +72,7 @@ impl Command {
                 MembersCommand::Status { .. } | MembersCommand::Backup { .. } => Effect::Query,
                 MembersCommand::TakeOver(args) if args.dry_run || args.withdraw => Effect::Other,
                 MembersCommand::TakeOver(args) => {
-                    let question = "Agree to the takeover? Lost clusters can only return with a new key, and their \
-                                    failover policies end.";
+                    let question = "Agree to the takeover? Lost clusters can only return with a new key.";
                     ask(args.confirm, question.into())
                 }
                 MembersCommand::Restore { confirm, .. } => {

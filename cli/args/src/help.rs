@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use clap::CommandFactory;
 
-use crate::{Cli, global::GLOBAL_OPTIONS};
+use crate::{Cli, LaterOptions, global::GLOBAL_OPTIONS};
 
 /// Tasks, and the commands for each. A test compares them with the commands that exist.
 pub const GROUPS: [(&str, &[&str]); 11] = [
@@ -32,7 +32,7 @@ pub fn command() -> clap::Command {
     let command = Cli::command().mut_subcommands(|subcommand| {
         let is_hidden = subcommand.is_hide_set() || COMPONENTS.contains(&subcommand.get_name());
         // `isthmus help cluster drain` is enough; `isthmus cluster help drain` would add a line to every help text.
-        subcommand.disable_help_subcommand(true).hide(is_hidden)
+        LaterOptions::add_to(subcommand).disable_help_subcommand(true).hide(is_hidden)
     });
     let template = help_template(&command);
     command.help_template(template)

@@ -8,6 +8,7 @@
 //! | `capture`, `inject`, `run`, `tap` | options of one command each |
 //! | `global`, `context` | `--context` and `--kubeconfig`; the commands that accept them |
 //! | `effect`, `confirm` | which commands only read, and which ask before they act; `--yes` |
+//! | `later` | the options that were added after 0.4.0 |
 //! | `completion` | names that the shell completes |
 //! | `duration`, `service_name`, `workload_name` | parsers of values |
 
@@ -32,6 +33,7 @@ mod host;
 mod inject;
 mod inspect;
 mod install;
+mod later;
 mod link;
 mod local;
 mod migrate;
@@ -64,6 +66,7 @@ pub use host::{HostCommand, HostStartArgs};
 pub use inject::{InjectArgs, ManifestFormat};
 pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
+pub use later::LaterOptions;
 pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
 pub use local::{StateDirArg, UpArgs};
 pub use migrate::{MigrateBackArgs, MigrateCheckArgs, MigrateCommand, MigrateFinishArgs, MigrateMoveArgs};
@@ -72,7 +75,7 @@ pub use roles::{FederationArgs, ProxyArgs, RoleCommand};
 pub use rollout::{RolloutCommand, SkipArgs};
 pub use run::RunArgs;
 pub use service_name::parse_service;
-pub use switchover::SwitchoverArgs;
+pub use switchover::{SwitchoverArgs, SwitchoverOptions};
 pub use tap::TapArgs;
 pub use top_level::{Cli, Command, ListCommand, TraceArgs, VersionArgs};
 pub use trust::{RotateArgs, TrustCommand};

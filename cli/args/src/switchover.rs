@@ -43,3 +43,11 @@ pub struct SwitchoverArgs {
     #[command(flatten)]
     pub output: OutputArgs,
 }
+
+#[derive(Debug, Default, Args)]
+#[non_exhaustive]
+pub struct SwitchoverOptions {
+    /// Let all clusters serve the service again, once no policy has singleActive for it.
+    #[arg(long, conflicts_with_all = ["to", "abort"])]
+    pub end: bool,
+}

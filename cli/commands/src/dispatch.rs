@@ -2,8 +2,8 @@
 
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{
-    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LinkCommand, ListCommand,
-    RoleCommand, StateDirArg,
+    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LaterOptions, LinkCommand,
+    ListCommand, RoleCommand, StateDirArg,
 };
 use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
 use isthmus_output::terminal;
@@ -28,13 +28,27 @@ use crate::{
 /// # Errors
 /// Fails if the command does.
 pub fn run(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
+    run_with(command, &LaterOptions::default(), contexts, state, build)
+}
+
+/// Does what [`run`] does, with the options that were added after release 0.4.0.
+///
+/// # Errors
+/// Fails if the command does.
+pub fn run_with(
+    command: Command,
+    later: &LaterOptions,
+    contexts: ContextArgs,
+    state: StateDirArg,
+    build: &str,
+) -> anyhow::Result<()> {
     if let Effect::Irreversible { question } = command.effect()
         && terminal::is_interactive()
     {
         anyhow::ensure!(terminal::confirm(&question)?, "not confirmed, so nothing was changed");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(dispatch(command, contexts, state, build))
+    runtime.block_on(dispatch(command, later, contexts, state, build))
 }
 
 /// Returns the error of a command that this system cannot run.
@@ -45,7 +59,13 @@ fn needs_linux() -> anyhow::Error {
     )
 }
 
-async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
+async fn dispatch(
+    command: Command,
+    later: &LaterOptions,
+    contexts: ContextArgs,
+    state: StateDirArg,
+    build: &str,
+) -> anyhow::Result<()> {
     match command {
         Command::Status { output } if contexts.is_given() => {
             status::run(&MeshTarget::kubernetes(contexts), output).await
@@ -67,7 +87,9 @@ async fn dispatch(command: Command, contexts: ContextArgs, state: StateDirArg, b
         Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Switchover(args) => switchover::run(&MeshTarget::resolve(contexts, state)?, args).await,
+        Command::Switchover(args) => {
+            switchover::run(&MeshTarget::resolve(contexts, state)?, &args, &later.switchover).await
+        }
         Command::Rollout(command) => rollout::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Trust(command) => trust::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Link(LinkCommand::Test(args)) => link_test::run(&MeshTarget::resolve(contexts, state)?, &args).await,

@@ -95,7 +95,14 @@ pub async fn operators(target: &MeshTarget, clusters: &[ClusterName], selector: 
     let member = target.live_member_address(selector).await?;
     if !clusters.is_empty() {
         let names: Vec<_> = clusters.iter().map(ClusterName::as_str).collect();
+        let former = federation::operators(member).await?;
         federation::set_operators(member, &names).await?;
+        for cluster in former.iter().filter(|cluster| !names.contains(&cluster.as_str())) {
+            isthmus_output::stderr::write_line(format!(
+                "the policies of {cluster} with constraints or singleActive stay in force as they are now, until \
+                 policies of the same names replace them; its other policies apply only to itself"
+            ));
+        }
     }
     federation::operators(member).await?.iter().for_each(stdout::write_line);
     Ok(())

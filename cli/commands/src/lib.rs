@@ -50,4 +50,4 @@ mod tokens;
 mod trust;
 mod version;
 
-pub use dispatch::run;
+pub use dispatch::{run, run_with};

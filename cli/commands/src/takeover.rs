@@ -9,7 +9,9 @@ use isthmus_access::{
 };
 use isthmus_args::TakeOverArgs;
 use isthmus_client::federation;
+use isthmus_mesh::statement::Content;
 use isthmus_output::{stderr, stdout, table::format_value};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -100,7 +102,19 @@ fn describe(result: &Value, force: bool) -> String {
         lines.push(format!("drains, pins and evacuations that a lost cluster has started {fate}"));
     }
     let ending = list_at(result, "/ending");
-    if !ending.is_empty() {
+    let has_promises = |statement: &&Value| match statement.get("content").map(Content::deserialize) {
+        Some(Ok(Content::FailoverPolicy(policy))) => policy.spec.has_promises(),
+        _ => false,
+    };
+    for statement in ending.iter().filter(has_promises) {
+        let name = text_at(statement, "/key").trim_start_matches("failover-policy/");
+        lines.push(format!(
+            "the policy {name} of {} stays in force, until a policy of that name replaces it",
+            text_at(statement, "/cluster")
+        ));
+    }
+    let mut ending = ending.iter().filter(|statement| !has_promises(statement)).peekable();
+    if ending.peek().is_some() {
         lines.push("these failover policies end with their cluster; apply them in an operator:".into());
     }
     for statement in ending {

@@ -25,6 +25,7 @@ use crate::{
     manifests::Manifest,
     member, obstacles,
     progress::Progress,
+    promise_changes,
     release::{self, Installation, Release},
     render, requested,
     rollout::node_agent,
@@ -87,6 +88,9 @@ pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
     );
     print_root_changes(&cluster, &new, rollout).await;
     print_refused_authorizers(&cluster, rollout).await;
+    if promise_changes::concern(&old.version.to_string()) {
+        print_promise_changes(target, &cluster, rollout).await;
+    }
     roll_out(&cluster, &new, rollout).await
 }
 
@@ -118,6 +122,16 @@ async fn print_refused_authorizers(cluster: &KubernetesCluster, rollout: &Rollou
     match istio_objects::refused_authorizers(&cluster.objects).await {
         Ok(filters) => filters.iter().for_each(|filter| progress.step("note", format_args!("{filter}"))),
         Err(error) => progress.step("note", format_args!("the filters and scripts are not checked: {error}")),
+    }
+}
+
+/// Names the services whose constraints or `singleActive` change.
+async fn print_promise_changes(target: &MeshTarget, cluster: &KubernetesCluster, rollout: &RolloutArgs) {
+    let progress = Progress::new(rollout.output, rollout.dry_run);
+    match promise_changes::find(target, &cluster.objects).await {
+        Ok(changes) => changes.iter().for_each(|change| progress.step("note", format_args!("{change}"))),
+        // An upgrade must also be able to repair a control plane that does not run.
+        Err(error) => progress.step("note", format_args!("the failover policies are not checked: {error}")),
     }
 }
 

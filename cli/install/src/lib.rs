@@ -19,6 +19,7 @@
 //! | [`dns_zone`] | removes the mesh's block from the configuration of CoreDNS |
 //! | [`cloud`] | pure: the cloud of a cluster, and the exposure that its load balancers support |
 //! | [`istio_objects`] | the objects whose reach has changed, and those of unsupported kinds |
+//! | `promise_changes` | the services whose constraints or `singleActive` an upgrade changes |
 //! | [`ownership`] | pure: whether the mesh created an object |
 //! | [`rollout`] | pure: why a workload is not ready |
 //! | [`progress`] | prints each step |
@@ -39,6 +40,7 @@ mod member;
 mod obstacles;
 pub mod ownership;
 pub mod progress;
+mod promise_changes;
 pub mod release;
 pub mod render;
 mod requested;

@@ -7,21 +7,22 @@ use axum::{
     http::{StatusCode, request::Parts},
     response,
 };
-use isthmus_api::{SwitchoverRequest, SwitchoverRow};
-use isthmus_mesh::statement::single_active::Record;
-use tokio::sync::oneshot;
+use isthmus_api::{ClaimRequest, EndRequest, SwitchoverState, SwitchoverStep};
+use isthmus_mesh::{
+    single_active::{Claim, Occupied},
+    statement::single_active::Decision,
+};
+use serde::de::DeserializeOwned;
 
 use crate::{
     author::Authors,
-    reconciler::{Handle, Input},
+    reconciler::{Handle, Reconciler},
 };
 
 const STOPPING: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping");
 
-pub(super) async fn list(State(reconciler): State<Handle>) -> response::Result<Json<Vec<SwitchoverRow>>> {
-    let (reply, rows) = oneshot::channel();
-    reconciler.send_local(Input::ListSwitchovers(reply)).await;
-    Ok(Json(rows.await.map_err(|_| STOPPING)?))
+pub(super) async fn list(State(reconciler): State<Handle>) -> response::Result<Json<Vec<SwitchoverState>>> {
+    Ok(Json(reconciler.call(|reconciler| reconciler.switchovers()).await.ok_or(STOPPING)?))
 }
 
 pub(super) async fn step(
@@ -29,11 +30,52 @@ pub(super) async fn step(
     authors: Extension<Authors>,
     head: Parts,
     body: Bytes,
-) -> response::Result<Json<Record>> {
+) -> response::Result<Json<Decision>> {
+    let mut step: SwitchoverStep = parse(&body)?;
+    step.request.author = authorized_author(&authors, &head, &step.request.author).await?;
+    run(&reconciler, |reconciler| reconciler.switch_over(step)).await
+}
+
+pub(super) async fn claim(
+    State(reconciler): State<Handle>,
+    authors: Extension<Authors>,
+    head: Parts,
+    body: Bytes,
+) -> response::Result<Json<Option<Occupied>>> {
+    let mut request: ClaimRequest = parse(&body)?;
+    request.author = match request.claim {
+        // The number of the owner proves these, and a login for each renewal would load the API server.
+        Claim::Renew | Claim::Release => String::new(),
+        _ => authorized_author(&authors, &head, &request.author).await?,
+    };
+    run(&reconciler, move |reconciler| reconciler.claim_switchover(&request)).await
+}
+
+pub(super) async fn end(
+    State(reconciler): State<Handle>,
+    authors: Extension<Authors>,
+    head: Parts,
+    body: Bytes,
+) -> response::Result<Json<Decision>> {
+    let mut request: EndRequest = parse(&body)?;
+    request.author = authorized_author(&authors, &head, &request.author).await?;
+    run(&reconciler, |reconciler| reconciler.end_single_active(request)).await
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, (StatusCode, String)> {
     let invalid = |error| (StatusCode::BAD_REQUEST, format!("the body is not a valid step of a switchover: {error}"));
-    let mut request: SwitchoverRequest = serde_json::from_slice(&body).map_err(invalid)?;
-    request.author = authors.of(&head, &request.author).await?;
-    let (reply, result) = oneshot::channel();
-    reconciler.send_local(Input::SwitchOver(request, reply)).await;
-    Ok(Json(result.await.map_err(|_| STOPPING)?.map_err(|reason| (StatusCode::CONFLICT, reason))?))
+    serde_json::from_slice(body).map_err(invalid)
+}
+
+async fn authorized_author(authors: &Authors, head: &Parts, claimed: &str) -> response::Result<String> {
+    authors.access.authorize_admin(head, "switchover").await?;
+    Ok(authors.of(head, claimed).await?)
+}
+
+async fn run<T: Send + 'static>(
+    reconciler: &Handle,
+    command: impl FnOnce(&mut Reconciler) -> Result<T, String> + Send + 'static,
+) -> response::Result<Json<T>> {
+    let result = reconciler.call(command).await.ok_or(STOPPING)?;
+    Ok(Json(result.map_err(|reason| (StatusCode::CONFLICT, reason))?))
 }

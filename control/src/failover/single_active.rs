@@ -1,48 +1,63 @@
 //! The single-active services of this cluster. [`isthmus_mesh::single_active`] decides; this module keeps its state, and
-//! puts its results into each compilation: the fences for proxies, the views for other clusters, and the tiers.
+//! puts its results into each compilation: the fences for proxies, the reports for other clusters, and the tiers.
 
+mod inputs;
 mod problems;
+mod servers;
 mod service;
 pub mod store;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use isthmus_api::{SwitchoverRequest, SwitchoverRow};
+use isthmus_api::SwitchoverState;
 use isthmus_config::compile::{FailoverByService, Resources, ServiceFailover};
 use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_mesh::{
-    failover_policy::SwitchMode,
-    model::{Fences, Resource},
+    failover_policy::{SingleActive, SwitchMode},
+    model::{ClusterHealth, Fences, Resource},
     name::{ClusterName, ServiceName},
-    statement::single_active::{Record, View},
+    single_active::Memory,
+    statement::{
+        annex::Annex,
+        single_active::{Decision, View},
+    },
 };
 use isthmus_wire::feed::FenceReport;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::service::Inputs;
 pub use self::service::Saved;
-use self::{service::Service, store::Records};
+pub(crate) use self::{inputs::Inputs, service::Service};
+use self::{inputs::SETTLE_MS, store::ActiveClusters};
+use crate::health::HealthTracker;
 
 /// What the active replica sends to the other replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicated {
     saved: BTreeMap<ServiceName, Saved>,
     fences: Fences,
+    /// Release 0.4.0 does not send it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    memories: BTreeMap<ServiceName, Memory>,
 }
 
 /// The state of all single-active services.
 #[derive(Debug, Default)]
 pub(crate) struct SingleActiveServices {
-    /// It stays until both the policy and the service are gone, so that replacing either does not make the initial cluster
-    /// active again.
     saved: BTreeMap<ServiceName, Saved>,
+    /// It also has the services that are single-active only in other clusters, because these ask every member for consent.
     services: BTreeMap<ServiceName, Service>,
     /// The last compiled tiers, and the services among them whose policy has `singleActive`.
     compiled: FailoverByService,
     selected: BTreeSet<ServiceName>,
-    /// The fences of the active replica. Only that replica grants tickets, because it has to know all open proxies.
-    relayed: Fences,
+    /// The state of the active replica. Only that replica grants tickets, because it has to know all open proxies.
+    relayed: Replicated,
     was_leading: bool,
+    /// This and the next field are from the last compilation.
+    is_settled: bool,
+    liveness: BTreeMap<ClusterName, ClusterHealth>,
 }
 
 impl SingleActiveServices {
@@ -55,69 +70,55 @@ impl SingleActiveServices {
     }
 
     pub(super) fn replicated(&self) -> Replicated {
-        Replicated { saved: self.saved.clone(), fences: self.fences() }
+        Replicated { saved: self.saved.clone(), fences: self.fences(), memories: self.active_clusters().0 }
     }
 
-    /// Takes the state of the active replica. Returns true if the fences have changed.
-    pub(super) fn follow_replica(&mut self, Replicated { saved, fences }: Replicated) -> bool {
-        self.saved.extend(saved);
-        let has_changed = self.relayed != fences;
-        self.relayed = fences;
+    /// Takes the state of the active replica. Returns true if it has changed.
+    pub(super) fn follow_replica(&mut self, state: Replicated) -> bool {
+        self.saved.extend(state.saved.clone());
+        let has_changed = self.relayed != state;
+        self.relayed = state;
         has_changed
-    }
-
-    /// Takes a record that this cluster has published in an earlier run.
-    pub(crate) fn adopt(&mut self, service: &ServiceName, record: &Record) {
-        let saved = self.saved.entry(service.clone()).or_insert_with(|| Saved::new(record.clone()));
-        if *record > saved.record {
-            saved.record = record.clone();
-        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.services.is_empty()
     }
 
-    /// Decides on all services, and leaves only the active cluster in their tiers. Returns the records that changed.
-    pub(crate) fn advance(&mut self, tiers: &mut FailoverByService, inputs: &Inputs<'_>) -> Vec<(ServiceName, Record)> {
-        self.select(tiers, inputs);
+    /// Decides on all services, and leaves only the active cluster in their tiers. Returns the decisions that changed.
+    pub(crate) fn advance(
+        &mut self,
+        tiers: &mut FailoverByService,
+        inputs: &Inputs<'_>,
+    ) -> Vec<(ServiceName, Decision)> {
+        let previous = self.select(tiers);
+        self.prepare_services(inputs);
         let mut changed = vec![];
-        // The policy of another cluster may not have arrived yet. The store says that there is a policy.
-        let remembered = inputs.store.records.keys().filter(|_| !inputs.is_settled());
-        let names: BTreeSet<_> = self.selected.iter().chain(remembered).collect();
-        self.services.retain(|name, _| names.contains(name));
-        for name in names {
-            let Some(failover) = self.compiled.get(name) else { continue };
-            let policy = failover.policy.single_active.as_ref();
-            if let Some(policy) = policy {
-                let initial = || Saved::new(Record::initial(policy.initial_cluster.clone()));
-                let saved = self.saved.entry(name.clone()).or_insert_with(initial);
-                if let Some(remote) = inputs.remote_clusters.filter(|_| inputs.is_settled()) {
-                    saved.correct(&policy.initial_cluster, |one| {
-                        one == inputs.cluster || remote.memberships.contains_key(one)
-                    });
-                }
-            }
-            let Some(saved) = self.saved.get_mut(name) else { continue };
-            let service =
-                self.services.entry(name.clone()).or_insert_with(|| Service::new(name, &saved.record, inputs));
-            let before = saved.record.clone();
-            service.advance(saved, failover, policy.map_or(SwitchMode::Manual, |policy| policy.mode), inputs);
-            if saved.record != before {
-                changed.push((name.clone(), saved.record.clone()));
-            }
-            let mut restricted = only_active(failover, &saved.record.active);
+        for (name, service) in &mut self.services {
+            let failover = self.compiled.get(name);
+            let had_endpoints = previous.get(name).is_some_and(|before| has_endpoints(before, inputs.cluster));
+            let facts = inputs.facts(name, failover);
+            let before = service.decision().cloned();
+            service.advance(facts, had_endpoints, self.saved.get(name), inputs);
+            let after = service.decision().filter(|after| before.is_none_or(|before| before.record != after.record));
+            changed.extend(after.map(|decision| (name.clone(), decision.clone())));
+            let Some(failover) = failover.filter(|_| service.is_in_force()) else { continue };
+            let mut restricted = only_active(failover, service.active());
             // Proxies end their connections to excluded clusters. Without the other clusters the record may be the
-            // initial record, which must not stop a cluster that has become active since.
+            // policy's proposal, which must not stop a cluster that has become active since.
             if inputs.remote_clusters.is_none() {
-                std::sync::Arc::make_mut(&mut restricted.tier_list).excluded.clone_from(&failover.tier_list.excluded);
+                Arc::make_mut(&mut restricted.tier_list).excluded.clone_from(&failover.tier_list.excluded);
             }
             tiers.insert(name.clone(), restricted);
         }
+        self.saved = self.in_force().map(|(name, service)| (name.clone(), service.to_saved())).collect();
+        self.is_settled = inputs.is_settled();
+        self.liveness.clone_from(inputs.liveness);
         changed
     }
 
-    fn select(&mut self, tiers: &FailoverByService, inputs: &Inputs<'_>) {
+    /// Notes the services with a policy, and returns the tiers of the previous compilation.
+    fn select(&mut self, tiers: &FailoverByService) -> FailoverByService {
         let previous = std::mem::replace(&mut self.compiled, tiers.clone());
         for (name, failover) in tiers.changes_since(&previous, ServiceFailover::eq) {
             if failover.is_some_and(|failover| failover.policy.single_active.is_some()) {
@@ -126,36 +127,50 @@ impl SingleActiveServices {
                 self.selected.remove(name);
             }
         }
-        for (name, record) in &inputs.store.records {
-            self.adopt(name, record);
-        }
-        if inputs.is_settled() {
-            self.saved.retain(|name, _| tiers.get(name).is_some() || inputs.is_named_by_policy(name));
-        }
+        previous
+    }
+
+    /// Adds and removes services, and gives each what is stored of it.
+    fn prepare_services(&mut self, inputs: &Inputs<'_>) {
         // Another replica may have handed a service over, so a change of roles counts as a restart.
         if std::mem::replace(&mut self.was_leading, inputs.is_leading) != inputs.is_leading {
-            self.services.clear();
+            self.services.values_mut().for_each(|service| service.restart(inputs));
+        }
+        let stored = inputs.store.last().into_iter().flat_map(|stored| &stored.0);
+        let memories = stored.chain(&self.relayed.memories);
+        let mut names: BTreeSet<_> = self.selected.iter().chain(inputs.reported_services()).collect();
+        names.extend(memories.clone().map(|(name, _)| name));
+        self.services.retain(|name, service| names.contains(name) || service.decision().is_some());
+        for name in names {
+            self.services.entry(name.clone()).or_insert_with(|| Service::new(name, inputs));
+        }
+        for (name, memory) in memories {
+            self.services.get_mut(name).into_iter().for_each(|service| service.recall(memory, inputs));
         }
         if inputs.is_leading {
-            self.relayed = Fences::default();
+            self.relayed = Replicated::default();
         }
     }
 
-    /// Returns the records of the services that have a policy.
-    pub(crate) fn records(&self) -> Records {
-        let has_policy = |name: &ServiceName| self.services.contains_key(name) || self.compiled.get(name).is_none();
-        let kept = self.saved.iter().filter(|(name, _)| has_policy(name));
-        kept.map(|(name, saved)| (name.clone(), saved.record.clone())).collect()
+    fn in_force(&self) -> impl Iterator<Item = (&ServiceName, &Service)> {
+        self.services.iter().filter(|(_, service)| service.is_in_force())
     }
 
-    /// Returns true if the wait of a service for its peers has ended since the last compilation.
-    pub(crate) fn is_due(&self, now_ms: u64) -> bool {
-        self.services.values().any(|service| service.is_due(now_ms))
+    /// Returns what has to outlive control.
+    pub(crate) fn active_clusters(&self) -> ActiveClusters {
+        let memories = self.services.iter().filter_map(|(name, service)| Some((name.clone(), service.memory()?)));
+        ActiveClusters(memories.collect())
+    }
+
+    /// Returns true if time alone has changed the facts since the last compilation.
+    pub(crate) fn is_due(&self, health: &HealthTracker, now_ms: u64) -> bool {
+        !self.services.is_empty()
+            && (!self.is_settled && now_ms >= SETTLE_MS || self.liveness != health.liveness(now_ms))
     }
 
     /// Returns the problems for `isthmus status` and the dashboard.
     pub(crate) fn problems(&self) -> Vec<ReportedProblem> {
-        self.services.values().flat_map(Service::problems).collect()
+        self.in_force().flat_map(|(_, service)| service.problems()).collect()
     }
 
     /// Records what a proxy reports. Returns true if that is new.
@@ -164,46 +179,59 @@ impl SingleActiveServices {
         self.services.get_mut(&name).is_some_and(|service| service.record(stream, proxy, report))
     }
 
-    /// Takes one step of a switchover, and returns the new record.
-    pub(crate) fn handle(&mut self, request: &SwitchoverRequest) -> Result<Record, String> {
-        let name = &request.service;
-        let unknown = || format!("no FailoverPolicy with singleActive applies to {name} in this cluster");
-        let record = self.services.get_mut(name).ok_or_else(unknown)?.handle(request)?;
-        self.adopt(name, &record);
-        Ok(record)
+    /// Returns a service for the command of an operator.
+    pub(crate) fn service_mut(&mut self, name: &ServiceName) -> Result<&mut Service, String> {
+        let service = self.services.get_mut(name).filter(|service| service.is_in_force());
+        service.ok_or_else(|| format!("no FailoverPolicy with singleActive applies to {name} in this cluster"))
     }
 
     pub(crate) fn fences(&self) -> Fences {
-        let own = self.services.iter().map(|(name, service)| (name.clone(), service.fence()));
+        let own = self.services.iter().filter_map(|(name, service)| Some((name.clone(), service.fence()?)));
         let mut services: BTreeMap<_, _> = own.collect();
-        services.extend(self.relayed.services.clone());
+        services.extend(self.relayed.fences.services.clone());
         Fences { services }
     }
 
     /// Returns the endpoints that replace compiled endpoints, so that older proxies in a standby refuse connections too.
     pub(crate) fn reduced_endpoints(&self, resources: &Resources) -> Vec<Resource> {
-        self.services.values().filter_map(|service| service.without_older_proxies(resources)).collect()
+        self.in_force().filter_map(|(_, service)| service.without_older_proxies(resources)).collect()
     }
 
+    /// Returns what the members of release 0.4.0 read in place of the annex.
     pub(crate) fn views(&self) -> BTreeMap<ServiceName, View> {
         self.services.iter().filter_map(|(name, service)| Some((name.clone(), service.view()?))).collect()
     }
 
-    pub(crate) fn rows(&self) -> Vec<SwitchoverRow> {
-        self.services.values().map(Service::row).collect()
+    /// Adds the reports and consents of this cluster.
+    pub(crate) fn add_to(&self, annex: &mut Annex) {
+        self.services.values().for_each(|service| service.add_to(annex));
+    }
+
+    pub(crate) fn states(&self) -> Vec<SwitchoverState> {
+        self.in_force().map(|(_, service)| service.state()).collect()
     }
 
     /// Returns the lines for `isthmus failover status`.
-    pub(super) fn notes(&self, service: &ServiceName) -> Vec<String> {
-        let Some(row) = self.services.get(service).map(Service::row) else { return vec![] };
+    pub(super) fn notes(&self, name: &ServiceName) -> Vec<String> {
+        let Some(service) = self.services.get(name).filter(|service| service.is_in_force()) else { return vec![] };
+        let row = service.state().row;
         std::iter::once(format!("one cluster at a time serves it: {}", row.record)).chain(row.problems).collect()
     }
+}
+
+fn has_endpoints(failover: &ServiceFailover, cluster: &ClusterName) -> bool {
+    failover.tier_list.clusters().any(|one| one.name == *cluster && one.total > 0)
 }
 
 /// Excludes all clusters but the active cluster. Proxies of every release use no cluster that is in no tier.
 fn only_active(failover: &ServiceFailover, active: &ClusterName) -> ServiceFailover {
     let mut restricted = failover.clone();
-    let list = std::sync::Arc::make_mut(&mut restricted.tier_list);
+    // The mode outlives its policy, and warnings and explanations look for it here.
+    if restricted.policy.single_active.is_none() {
+        let mode = SingleActive { initial_cluster: active.clone(), mode: SwitchMode::Manual };
+        Arc::make_mut(&mut restricted.policy).single_active = Some(mode);
+    }
+    let list = Arc::make_mut(&mut restricted.tier_list);
     for tier in &mut list.tiers {
         tier.name = "active".into();
         for standby in tier.clusters.extract_if(.., |cluster| cluster.name != *active) {

@@ -212,7 +212,7 @@ impl PublishStream {
     fn publish(&mut self) {
         let contents = self.contents.borrow_and_update().clone();
         if let Some(contents) = contents {
-            self.publisher.publish(contents);
+            self.publisher.publish_with_annex(&contents, self.reconciler.annex());
         }
     }
 

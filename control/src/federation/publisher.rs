@@ -18,6 +18,7 @@ use isthmus_mesh::{
     name::{ClusterName, MeshDomain, ServiceName},
     statement::{
         Content, Heartbeat, Version,
+        annex::Annex,
         content_index::service_of_key,
         extension::{Encoded, MAX_EXTENSION_SIZE},
         operation::Operation,
@@ -62,6 +63,8 @@ pub struct Publisher {
     version: Version,
     /// The content to publish by key. `None` until the first full set is known.
     contents: Option<Arc<Contents>>,
+    /// The annex of the card.
+    annex: Option<Arc<Annex>>,
     /// The last signed statement of each key, the epoch's own statement included.
     signed: BTreeMap<String, SignedStatement>,
     /// Keys that the member has not acknowledged, by statement number.
@@ -83,6 +86,7 @@ impl Publisher {
             active: false,
             version: Version { epoch: saved_epoch, number: 0 },
             contents: None,
+            annex: None,
             signed: BTreeMap::new(),
             pending: BTreeMap::new(),
             rejected: BTreeMap::new(),
@@ -141,6 +145,22 @@ impl Publisher {
             self.forget_ended_keys(&contents);
         }
         !changed.is_empty()
+    }
+
+    /// As [`Self::publish`], with the annex of the card.
+    pub(super) fn publish_with_annex(&mut self, contents: &Arc<Contents>, annex: Option<Arc<Annex>>) {
+        let has_changed = self.annex != annex;
+        self.annex = annex;
+        let card_before = self.signed.get(CLUSTER_INFO_KEY).map(version_of);
+        self.publish(Arc::clone(contents));
+        let is_signed_again = self.signed.get(CLUSTER_INFO_KEY).map(version_of) != card_before;
+        if self.active
+            && has_changed
+            && !is_signed_again
+            && let Some(card) = contents.get(CLUSTER_INFO_KEY)
+        {
+            self.enqueue(card);
+        }
     }
 
     /// Begins an epoch that has the keys in force alone, so that all clusters forget the ended ones. Statements in force
@@ -383,7 +403,7 @@ impl Publisher {
 
     fn sign_next(&mut self, content: &Content) -> SignedStatement {
         self.version.number += 1;
-        let Encoded { content: base, extension } = encode(content);
+        let Encoded { content: base, extension } = encode(content, self.annex.as_deref());
         let mut statement = SignedStatement {
             mesh: self.mesh.to_string(),
             cluster: self.cluster.to_string(),
@@ -400,8 +420,14 @@ impl Publisher {
 }
 
 /// Encodes a content, without an extension that every member would drop.
-fn encode(content: &Content) -> Encoded {
-    let mut encoded = content.encode().unwrap_or_else(|error| {
+fn encode(content: &Content, annex: Option<&Annex>) -> Encoded {
+    let with_annex = |mut encoded| {
+        if let Some(annex) = annex.filter(|_| content.cluster_info().is_some()) {
+            annex.add_to(&mut encoded)?;
+        }
+        Ok(encoded)
+    };
+    let mut encoded = content.encode().and_then(with_annex).unwrap_or_else(|error| {
         // The member refuses the empty content, and the status then shows the key as rejected.
         tracing::error!(key = content.key(), %error, "a statement cannot be written as JSON");
         Encoded::default()

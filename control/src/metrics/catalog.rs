@@ -40,6 +40,8 @@ metric_catalog! {
     DEMAND_REQUESTS_PER_SECOND: GaugeVec = "isthmus_control_demand_requests_per_second" { service };
     /// Operations that apply to this cluster: `drain`, `drainZone`, `evacuate`, `pin` or `drill`.
     OPERATIONS: GaugeVec = "isthmus_control_operations" { operation };
+    /// Problems of a single-active service that this cluster sees: `twoPrimaries`, `standbyOpen` or `noActiveCluster`.
+    SINGLE_ACTIVE_PROBLEMS: GaugeVec = "isthmus_control_single_active_problems" { service, kind };
     /// Heartbeats of remote clusters, through a `member` or `tunnel`.
     LEASES_HEARD: IntCounterVec = "isthmus_control_leases_heard_total" { way };
     /// Published statements, by the member's answer: `taken`, `refused` or `higher-epoch`.

@@ -39,6 +39,7 @@ impl Reconciler {
                 LargeTable::Failover => {
                     let failover = self.failover.rows(&self.compiled.failover_by_service, &self.health, now);
                     rows.failover = self.with_spilled(failover);
+                    rows.failover.iter_mut().for_each(|row| self.note_inherited_policies(row));
                 }
             }
         }

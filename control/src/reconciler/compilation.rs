@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use isthmus_config::compile::finding::NO_ADDRESS;
+use isthmus_mesh::statement::annex::Annex;
 
 use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, unix_ms};
 use crate::{
@@ -30,11 +31,15 @@ impl Reconciler {
     }
 
     /// Returns true if the local objects are known, and also the statements of other clusters, or `timeout` has passed.
-    /// The state of another replica is awaited too, but not longer than [`STARTUP_GRACE`].
+    /// The state of another replica is awaited too, but not longer than [`STARTUP_GRACE`]. So are the stored
+    /// promises, which may have no policy any more.
     fn are_inputs_known_after(&self, timeout: Duration) -> bool {
         let elapsed = self.started_at.elapsed();
         let awaits_peer = self.replicated && self.awaits_peer_state && elapsed < STARTUP_GRACE;
+        let awaits_store =
+            (self.active_clusters.is_loading() || self.inherited.store.is_loading()) && elapsed < STARTUP_TIMEOUT;
         self.sources.as_ref().is_some_and(|sources| sources.loaded)
+            && !awaits_store
             && ((self.remote_clusters.is_some() && !awaits_peer) || elapsed >= timeout)
     }
 
@@ -63,7 +68,11 @@ impl Reconciler {
             return;
         }
         let timer = self.metrics.compile_seconds.start_timer();
-        let compiled = self.compile_inputs();
+        let mut compiled = self.compile_inputs();
+        // What is inherited depends on the compiled operators and policies, and no proxy may see the mesh without it.
+        if self.inherit_policies(&compiled) {
+            compiled = self.compile_inputs();
+        }
         let compiled = self.with_single_active(compiled);
         self.health.set_stale_after(compiled.stale_after);
         timer.observe_duration();
@@ -120,7 +129,12 @@ impl Reconciler {
             contents.insert(info.key(), Arc::new(info));
         }
         self.rollouts.add_statuses(&mut contents);
-        if self.outputs.contents.borrow().as_deref() != Some(&contents) {
+        let mut annex = Annex::default();
+        self.failover.single_active.add_to(&mut annex);
+        annex.fencing_policies = self.compiler.fencing_policies();
+        annex.inherited = self.bequeathed_policies();
+        if self.outputs.contents.borrow().as_deref() != Some(&contents) || **self.link.annex.borrow() != annex {
+            self.link.annex.send_replace(Arc::new(annex));
             self.outputs.contents.send_replace(Some(Arc::new(contents)));
         }
     }

@@ -17,6 +17,7 @@ use isthmus_config::resource::Body;
 use isthmus_mesh::{
     model::{Resource, Service},
     name::{ClusterName, ServiceName},
+    statement::annex::InheritedPolicy,
 };
 
 use super::{LocalSettings, node_pods::NodePods};
@@ -128,6 +129,19 @@ impl Compiler {
     /// Sets the zones of the local cluster that are drained in the next compilations.
     pub fn drain_zones(&mut self, zones: BTreeSet<String>) {
         self.compilation.drain_zones(zones);
+    }
+
+    /// Sets the inherited policies of the next compilations.
+    pub(super) fn inherit(&mut self, policies: Arc<[InheritedPolicy]>) {
+        self.compilation.inherit(policies);
+    }
+
+    pub(super) fn manager_fences(&self, service: &ServiceName) -> bool {
+        self.compilation.manager_fences(service)
+    }
+
+    pub(super) fn fencing_policies(&self) -> BTreeSet<String> {
+        self.compilation.fencing_policies()
     }
 
     /// Compiles new inputs.

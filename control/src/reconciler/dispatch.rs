@@ -52,6 +52,10 @@ impl Reconciler {
             }
             Input::Heartbeat(heartbeat) => self.handle_heartbeat(&heartbeat, Via::Member),
             Input::FederationStatus(status) => {
+                if status.expelled != self.federation_status.expelled || status.voters != self.federation_status.voters
+                {
+                    self.review_single_active();
+                }
                 self.federation_status = status;
                 self.is_watching = true;
                 self.update_committed();
@@ -91,10 +95,12 @@ impl Reconciler {
                 self.respond_when_saved(reply, skipped);
             }
             Input::RecordStore(requests) => self.attach_record_store(requests),
-            Input::StoredRecords(response) => self.receive_stored_records(response),
-            Input::ListSwitchovers(reply) => drop(reply.send(self.failover.single_active.rows())),
+            Input::StoredRecords(response) => self.receive_active_clusters(response.into()),
+            Input::ListSwitchovers(reply) => {
+                let _ = reply.send(self.switchovers().into_iter().map(|state| state.row).collect());
+            }
             Input::SwitchOver(request, reply) => {
-                let record = self.switch_over(request);
+                let record = self.switch_over(request.into()).map(|decision| decision.record);
                 self.respond_when_saved(reply, record);
             }
             Input::AwaitCommit(name, reply) => {

@@ -1,7 +1,11 @@
 //! The gauges of cluster health and failover. They are read when Prometheus asks, so without one they cost nothing.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
+use isthmus_dashboard::api::ProblemKind;
 use isthmus_mesh::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName, statement::Content};
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 use tokio::sync::{Mutex, oneshot};
@@ -66,12 +70,29 @@ impl Reconciler {
         self.add_cluster_gauges(&mut gauges);
         self.add_service_gauges(&mut gauges);
         self.add_demand_gauges(&mut gauges);
+        self.add_single_active_gauges(&mut gauges);
         let operations = self.failover.operation_rows(self.timestamps().now);
         for verb in ["drain", "drainZone", "evacuate", "pin", "drill"] {
             let count = operations.iter().filter(|row| row.applies_here && row.verb == verb).count();
             gauges.set(&catalog::OPERATIONS, &[verb], count as f64);
         }
         gauges
+    }
+
+    fn add_single_active_gauges(&self, gauges: &mut Gauges) {
+        let mut counts = BTreeMap::<_, u32>::new();
+        for problem in self.failover.single_active.problems() {
+            let kind = match problem.kind {
+                ProblemKind::TwoPrimaries => "twoPrimaries",
+                ProblemKind::StandbyOpen => "standbyOpen",
+                ProblemKind::NoActiveCluster => "noActiveCluster",
+                _ => continue,
+            };
+            *counts.entry((problem.service.unwrap_or_default(), kind)).or_default() += 1;
+        }
+        for ((service, kind), count) in counts {
+            gauges.set(&catalog::SINGLE_ACTIVE_PROBLEMS, &[&service, kind], f64::from(count));
+        }
     }
 
     fn add_cluster_gauges(&self, gauges: &mut Gauges) {

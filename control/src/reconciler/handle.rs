@@ -9,12 +9,17 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use isthmus_mesh::{model::Resource, name::ClusterName, rollout::ServiceReport, statement::Content};
+use isthmus_mesh::{
+    model::Resource,
+    name::ClusterName,
+    rollout::ServiceReport,
+    statement::{Content, annex::Annex},
+};
 use isthmus_wire::{buckets, federation::SignedStatement, feed::Resource as WireResource};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::{EventHub, Input, Observation, ReplicaState, snapshot_cache::Snapshot};
+use super::{EventHub, Input, Observation, Reconciler, ReplicaState, snapshot_cache::Snapshot};
 use crate::{
     api::{
         CancelRequest, Cancelled, LargeTable, Rows, Scenario, ServiceForecast, SkipRequest, Skipped, StartRequest,
@@ -27,6 +32,17 @@ use crate::{
 /// The error of a request to a reconciler that has stopped.
 const STOPPING: &str = "this control plane is stopping";
 
+/// A function that runs in the reconciler's task. Unlike a variant of [`Input`], it is no public interface.
+pub(super) type Call = Box<dyn FnOnce(&mut Reconciler) + Send>;
+
+/// The channels that only this crate uses.
+#[derive(Clone)]
+pub(super) struct Link {
+    pub(super) calls: mpsc::Sender<Call>,
+    /// The annex that belongs to the latest contents, whose channel announces its changes.
+    pub(super) annex: watch::Sender<Arc<Annex>>,
+}
+
 /// A handle to the reconciler. Clones are cheap.
 #[derive(Clone)]
 pub struct Handle {
@@ -36,6 +52,7 @@ pub struct Handle {
     next_stream_id: Arc<AtomicU64>,
     events: Arc<EventHub>,
     tracers: Arc<Tracers>,
+    link: Option<Link>,
 }
 
 impl Handle {
@@ -43,7 +60,29 @@ impl Handle {
     #[must_use]
     pub fn new(inputs: mpsc::Sender<Input>, snapshots: watch::Receiver<Option<Arc<Snapshot>>>) -> Self {
         let (heartbeat, events, tracers) = Default::default();
-        Self { inputs, snapshots, heartbeat, next_stream_id: Arc::new(AtomicU64::new(1)), events, tracers }
+        Self { inputs, snapshots, heartbeat, next_stream_id: Arc::new(AtomicU64::new(1)), events, tracers, link: None }
+    }
+
+    /// Lets the handle call a reconciler, and read its annex.
+    pub(crate) fn linked_to(self, reconciler: &Reconciler) -> Self {
+        Self { link: Some(reconciler.link.clone()), ..self }
+    }
+
+    /// Runs a function in the reconciler's task; `None` if the reconciler has stopped.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut Reconciler) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, response) = oneshot::channel();
+        let call: Call = Box::new(move |reconciler| drop(reply.send(function(reconciler))));
+        self.link.as_ref()?.calls.send(call).await.ok()?;
+        response.await.ok()
+    }
+
+    /// Returns the annex of this cluster's card, unless it is empty.
+    pub(crate) fn annex(&self) -> Option<Arc<Annex>> {
+        let annex = Arc::clone(&self.link.as_ref()?.annex.borrow());
+        (*annex != Annex::default()).then_some(annex)
     }
 
     /// Sends an input to the reconciler, and events of clients also to the other replicas. Waits while the queue is

@@ -158,7 +158,8 @@ pub enum Input {
     ListRollouts(oneshot::Sender<Vec<Arc<ServiceReport>>>),
     /// An operator lets rollouts go on without a cluster.
     SkipInRollouts(SkipRequest, oneshot::Sender<Result<Vec<Skipped>, String>>),
-    /// The task that stores the records of single-active services has started, and takes its requests from this channel.
+    /// A program's own task that stores the records of single-active services has started, and takes its requests from
+    /// this channel.
     RecordStore(watch::Sender<StoreRequest>),
     /// A response of that task.
     StoredRecords(StoreResponse),

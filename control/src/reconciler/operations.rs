@@ -27,7 +27,6 @@ impl Reconciler {
     pub(super) fn adopt_published(&mut self, published: &[Content]) {
         self.failover.operations.adopt(published, unix_ms());
         self.rollouts.restore(published);
-        self.adopt_single_active(published);
         self.refresh_operations();
         self.advance_rollouts();
         // Before the first compilation there is nothing to add them to.

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use isthmus_api::SwitchoverRequest;
+use isthmus_api::{ClaimRequest, EndRequest, SwitchoverState, SwitchoverStep};
 use isthmus_mesh::{
+    failover::operators,
     model::Resource,
     name::ServiceName,
-    single_active::Command,
-    statement::{ClusterInfo, Content, operation::validate_text, single_active::Record},
+    single_active::{Command, Occupied},
+    statement::{ClusterInfo, Content, operation::validate_text, single_active::Decision},
 };
 use isthmus_wire::feed::FenceReport;
 use tokio::sync::watch;
@@ -16,36 +17,17 @@ use tokio::sync::watch;
 use super::{Reconciler, compiler::Compiled, unix_ms};
 use crate::{
     api::Event,
+    durable::{Response, Store},
     failover::single_active::{
         Inputs,
-        store::{StoreRequest, StoreResponse},
+        store::{ActiveClusters, StoreRequest},
     },
 };
 
 impl Reconciler {
     /// Decides on the single-active services, and adds the results to a compilation.
     pub(super) fn with_single_active(&mut self, mut compiled: Compiled) -> Compiled {
-        let is_leading = self.ensure_active().is_ok();
-        self.record_store.set_leading(is_leading);
-        let inputs = Inputs {
-            cluster: &self.settings.cluster,
-            is_leading,
-            remote_clusters: self.remote_clusters.as_deref(),
-            health: &self.health,
-            resources: &compiled.resources,
-            workloads: self.registry.endpoints(),
-            clients: &self.clients,
-            contents: &compiled.contents,
-            store: &self.record_store,
-            now_ms: self.now_ms(),
-            unix_ms: unix_ms(),
-        };
-        let changed = self.failover.single_active.advance(&mut compiled.failover_by_service, &inputs);
-        // Without the other clusters, policies and records may be missing.
-        self.record_store.request(self.remote_clusters.is_some().then(|| self.failover.single_active.records()));
-        for (service, record) in &changed {
-            self.record_switchover(event(service, record));
-        }
+        self.decide_single_active(&mut compiled);
         let fences = self.failover.single_active.fences();
         if fences.services.is_empty() {
             return compiled;
@@ -65,15 +47,54 @@ impl Reconciler {
         compiled
     }
 
+    fn decide_single_active(&mut self, compiled: &mut Compiled) {
+        let is_leading = self.ensure_active().is_ok();
+        self.active_clusters.set_leading(is_leading);
+        let remote_clusters = self.remote_clusters.as_deref();
+        let declared = operators::declared(compiled.contents.get("operators").map(AsRef::as_ref));
+        let mesh_operators = remote_clusters.map(|remote| remote.operators.as_slice()).unwrap_or_default();
+        let inputs = Inputs {
+            cluster: &self.settings.cluster,
+            is_leading,
+            remote_clusters,
+            operators: &operators::effective(&self.settings.cluster, declared, mesh_operators),
+            federation: &self.federation_status,
+            liveness: &self.health.liveness(self.now_ms()),
+            has_gateway: !self.gateway_streams.is_empty(),
+            manager_fences: &|service| self.compiler.manager_fences(service),
+            resources: &compiled.resources,
+            workloads: self.registry.endpoints(),
+            clients: &self.clients,
+            store: &self.active_clusters,
+            now_ms: self.now_ms(),
+            unix_ms: unix_ms(),
+        };
+        let changed = self.failover.single_active.advance(&mut compiled.failover_by_service, &inputs);
+        self.active_clusters.request(Some(self.failover.single_active.active_clusters()));
+        if let Some(attached) = &self.record_store {
+            let request = StoreRequest::from(self.active_clusters.last_request());
+            attached.send_if_modified(|last| std::mem::replace(last, request.clone()) != request);
+        }
+        for (service, decision) in &changed {
+            self.record_switchover(event(service, decision));
+        }
+    }
+
+    pub(crate) fn active_clusters(&self) -> &Store<ActiveClusters> {
+        &self.active_clusters
+    }
+
     pub(super) fn attach_record_store(&mut self, requests: watch::Sender<StoreRequest>) {
-        self.record_store.requests = requests;
+        self.record_store = Some(requests);
         self.schedule_compile();
     }
 
-    pub(super) fn receive_stored_records(&mut self, response: StoreResponse) {
-        if self.record_store.receive(response) {
+    pub(crate) fn receive_active_clusters(&mut self, response: Response<ActiveClusters>) {
+        // The first compilation waits for the first response.
+        if self.active_clusters.last().is_none() || response.value.as_ref().ok() != self.active_clusters.last() {
             self.schedule_compile();
         }
+        self.active_clusters.receive(response);
         self.review_single_active();
     }
 
@@ -82,14 +103,6 @@ impl Reconciler {
         if !self.failover.single_active.is_empty() {
             self.schedule_compile();
         }
-    }
-
-    /// Takes the records that this cluster has published in an earlier run.
-    pub(super) fn adopt_single_active(&mut self, published: &[Content]) {
-        for (service, view) in published.iter().filter_map(Content::cluster_info).flat_map(|info| &info.single_active) {
-            self.failover.single_active.adopt(service, &view.record);
-        }
-        self.review_single_active();
     }
 
     pub(super) fn record_fences(&mut self, stream: u64, reports: &[FenceReport]) {
@@ -101,19 +114,49 @@ impl Reconciler {
         }
     }
 
+    pub(crate) fn switchovers(&self) -> Vec<SwitchoverState> {
+        self.failover.single_active.states()
+    }
+
+    /// Handles the claim of a command. Returns who occupies the switchover, if the claim is refused.
+    pub(crate) fn claim_switchover(&mut self, request: &ClaimRequest) -> Result<Option<Occupied>, String> {
+        self.check_command(&request.author, "")?;
+        let now_ms = self.now_ms();
+        Ok(self.failover.single_active.service_mut(&request.service)?.claim(request, now_ms).err())
+    }
+
     /// Takes one step of a switchover.
-    pub(super) fn switch_over(&mut self, request: SwitchoverRequest) -> Result<Record, String> {
-        self.ensure_active()?;
-        validate_text("the reason", &request.reason).map_err(|error| error.to_string())?;
-        validate_text("the author", &request.author).map_err(|error| error.to_string())?;
-        let record = self.failover.single_active.handle(&request)?;
-        let mut event = Event { author: request.author, reason: request.reason, ..event(&request.service, &record) };
+    pub(crate) fn switch_over(&mut self, step: SwitchoverStep) -> Result<Decision, String> {
+        self.check_command(&step.request.author, &step.request.reason)?;
+        let now_ms = self.now_ms();
+        let decision = self.failover.single_active.service_mut(&step.request.service)?.handle(&step, now_ms)?;
+        let request = step.request;
+        let mut event = Event { author: request.author, reason: request.reason, ..event(&request.service, &decision) };
         if request.command == Command::Force {
             event.change.push_str(" (forced)");
         }
         self.record_switchover(event);
         self.schedule_compile();
-        Ok(record)
+        Ok(decision)
+    }
+
+    /// Lets all clusters serve a service again.
+    pub(crate) fn end_single_active(&mut self, request: EndRequest) -> Result<Decision, String> {
+        self.check_command(&request.author, &request.reason)?;
+        let decision = self.failover.single_active.service_mut(&request.service)?.end(request.term)?;
+        self.record_switchover(Event {
+            author: request.author,
+            reason: request.reason,
+            ..event(&request.service, &decision)
+        });
+        self.schedule_compile();
+        Ok(decision)
+    }
+
+    fn check_command(&self, author: &str, reason: &str) -> Result<(), String> {
+        self.ensure_active()?;
+        validate_text("the reason", reason).map_err(|error| error.to_string())?;
+        validate_text("the author", author).map_err(|error| error.to_string())
     }
 
     fn record_switchover(&mut self, event: Event) {
@@ -123,12 +166,13 @@ impl Reconciler {
     }
 }
 
-fn event(service: &ServiceName, record: &Record) -> Event {
+fn event(service: &ServiceName, decision: &Decision) -> Event {
+    let record = &decision.record;
     Event {
         at_ms: unix_ms(),
         kind: "service".into(),
         subject: service.to_string(),
-        change: record.to_string(),
+        change: if decision.ended_ms.is_some() { "all clusters serve it again".into() } else { record.to_string() },
         reason: format!("switchover, term {}", record.term),
         author: String::new(),
     }

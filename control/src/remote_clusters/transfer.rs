@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_mesh::{
     name::ClusterName,
-    statement::{Content, extension::Encoded},
+    statement::{Content, annex::Annex, content_index::ContentIndex, extension::Encoded},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -37,7 +37,11 @@ impl Transfer {
         for (cluster, index) in &clusters.contents {
             let mut by_key: BTreeMap<String, Arc<Content>> = index.as_ref().clone().into();
             for (key, content) in &mut by_key {
-                let Encoded { content: base, extension } = content.encode()?;
+                let mut encoded = content.encode()?;
+                if let Some(annex) = index.annex().filter(|_| key == "card") {
+                    annex.add_to(&mut encoded)?;
+                }
+                let Encoded { content: base, extension } = encoded;
                 if !extension.is_empty() {
                     *content = Arc::new(Content::decode(&base)?);
                     all_extensions.push((cluster, key.clone(), String::from_utf8_lossy(&extension).into_owned()));
@@ -45,8 +49,8 @@ impl Transfer {
             }
             contents.insert(cluster.clone(), by_key);
         }
-        // The details of exports come first, because they decide on the type of an import. Then the smallest come first.
-        all_extensions.sort_by_key(|(_, key, extension)| (!key.starts_with("export/"), extension.len()));
+        // The pods in summaries come last, because all else decides where requests may go. Then the smallest come first.
+        all_extensions.sort_by_key(|(_, key, extension)| (key.starts_with("summary/"), extension.len()));
         let mut extensions = ByStatement::new();
         let mut size = 0;
         for (cluster, key, extension) in all_extensions {
@@ -68,7 +72,12 @@ impl Transfer {
                 }
             }
         }
-        let contents = self.contents.into_iter().map(|(cluster, by_key)| (cluster, Arc::new(by_key.into())));
+        let contents = self.contents.into_iter().map(|(cluster, by_key)| {
+            let card = self.extensions.get(&cluster).and_then(|extensions| extensions.get("card"));
+            let mut index = ContentIndex::from(by_key);
+            index.set_annex(card.and_then(|card| Annex::from_extension(card.as_bytes())));
+            (cluster, Arc::new(index))
+        });
         Ok(RemoteClusters {
             heir_of: vec![],
             ejected_keys: vec![],

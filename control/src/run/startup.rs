@@ -16,6 +16,7 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
+use super::stores::Backends;
 use crate::{
     ca::Authority,
     config::{Address, Config, ObjectSource},
@@ -30,6 +31,7 @@ use crate::{
         remote_state::{self, RemoteState},
         watch_stream::WatchStream,
     },
+    kubernetes::Kubernetes,
     metrics::Metrics,
     observe::history,
     rate_limits,
@@ -140,6 +142,7 @@ impl<'a> Startup<'a> {
     /// Starts the reconciler, its sources, the two streams to the federation member, DNS, and the answers for rollouts.
     pub(super) async fn start_tasks(
         self,
+        cluster: Option<&Kubernetes>,
         tasks: &mut JoinSet<()>,
     ) -> Result<(Handle, ActiveStateReceiver, Exchange), Error> {
         let (input_sender, inputs) = mpsc::channel(reconciler::QUEUE_CAPACITY);
@@ -149,7 +152,6 @@ impl<'a> Startup<'a> {
         let (compiled, compiled_receiver) = watch::channel(None);
         let (versions_sender, versions_receiver) = mpsc::channel(PUBLISHED_VERSIONS_CAPACITY);
         let (active_state, active_state_receiver) = watch::channel(None);
-        let handle = Handle::new(input_sender, snapshot_receiver);
         let state_files = reconciler::StateFiles {
             registrations: StateFile::new(self.state_file("registrations.json"), "registrations"),
             health: StateFile::new(self.state_file("decisions.json"), "the health of remote clusters"),
@@ -168,6 +170,8 @@ impl<'a> Startup<'a> {
             reconciler = reconciler.with_replicas();
         }
         let drain = self.drain.clone();
+        let handle = Handle::new(input_sender, snapshot_receiver).linked_to(&reconciler);
+        Backends { config: self.config, cluster, handle: &handle, drain: &drain }.start(&reconciler, tasks);
         // On a host, no controller asks from another machine.
         let address = if is_in_pod { self.config.common.address } else { self.config.common.local_address() };
         rollouts::server::start((address, ports::ROLLOUTS).into(), reconciler.rollout_answers(), tasks, &drain)?;

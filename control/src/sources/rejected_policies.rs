@@ -3,7 +3,7 @@
 //! A policy that the last valid version of any file has stays as it is there. A new one takes effect if it is valid
 //! itself, and otherwise denies what it selects. A filter that may be a guard counts as a policy.
 //!
-//! The constraints of FailoverPolicies are kept too, and those of an edit are added to the last valid version.
+//! The promises of FailoverPolicies are kept too, and those of an edit are added to the last valid version.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -63,7 +63,7 @@ impl RejectedPolicies {
             let is_new =
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
             let new = current.iter().filter(is_new).cloned();
-            let kept = last_valid.at_current_lines().map(|object| with_edited_constraints(object, &written));
+            let kept = last_valid.at_current_lines().map(|object| with_edited_promises(object, &written));
             let mut objects: Vec<_> = kept.chain(new).collect();
             objects.sort_by_key(|object| object.line);
             active.insert(file.clone(), Arc::new(objects.into_iter().collect()));
@@ -80,12 +80,16 @@ fn policies(objects: &Objects) -> impl Iterator<Item = &Object> {
     })
 }
 
-/// Tightens the constraints of a FailoverPolicy by those of its rejected version. `written` is by identity.
-fn with_edited_constraints(mut object: Arc<Object>, written: &HashMap<String, &Object>) -> Arc<Object> {
+/// Adds the promises of its rejected version to a FailoverPolicy. `written` is by identity.
+fn with_edited_promises(mut object: Arc<Object>, written: &HashMap<String, &Object>) -> Arc<Object> {
     if let Some(Body::FailoverPolicy(edit)) = written.get(&identity(&object)).map(|edit| &edit.body)
         && let Body::FailoverPolicy(policy) = &mut Arc::make_mut(&mut object).body
     {
         policy.constraints.tighten(&edit.constraints);
+        // For other services, `singleActive` would close what the edit does not name.
+        if policy.single_active.is_none() && policy.services == edit.services {
+            policy.single_active.clone_from(&edit.single_active);
+        }
     }
     object
 }

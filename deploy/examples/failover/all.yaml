@@ -1,4 +1,5 @@
-# Applies to all services without a policy of their own. Only a policy in isthmus-system can apply to all namespaces.
+# Applies to all services without a policy of their own, and its constraints also to those whose policy has none. Only a
+# policy in isthmus-system can apply to all namespaces.
 apiVersion: isthmus.dev/v1alpha1
 kind: FailoverPolicy
 metadata:

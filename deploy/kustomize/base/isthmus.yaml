@@ -225,7 +225,7 @@ rules:
     resources: [dashboard]
     verbs: [get]
   - apiGroups: [isthmus.dev]
-    resources: [dashboard/drain, dashboard/evacuate, dashboard/pin, dashboard/drill, dashboard/cancel, dashboard/revoke, dashboard/rotate, dashboard/trace]
+    resources: [dashboard/drain, dashboard/evacuate, dashboard/pin, dashboard/drill, dashboard/cancel, dashboard/revoke, dashboard/rotate, dashboard/switchover, dashboard/trace]
     verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -483,10 +483,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
-  # The active cluster of each single-active service.
+  # The active cluster of each single-active service, and the copies of the operators' policies.
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [isthmus-active-clusters]
+    resourceNames: [isthmus-active-clusters, isthmus-inherited-policies]
     verbs: [get, create, patch]
   # The Lease of the leader. Here too, one of two concurrent creates must fail.
   - apiGroups: [coordination.k8s.io]

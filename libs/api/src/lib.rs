@@ -16,6 +16,6 @@ pub use self::{
     operations::{CancelRequest, Cancelled, LOGIN_REQUIRED, StartRequest, Started},
     rollouts::{SkipRequest, Skipped},
     simulation::{RampingShare, Scenario, ServiceForecast},
-    switchover::{SwitchoverRequest, SwitchoverRow},
+    switchover::{ClaimRequest, EndRequest, SwitchoverRequest, SwitchoverRow, SwitchoverState, SwitchoverStep},
     trust::{Blocker, RootRow, RotateRequest, RotationStatus, TrustRow},
 };

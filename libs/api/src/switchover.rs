@@ -3,8 +3,8 @@
 use isthmus_mesh::{
     failover_policy::SwitchMode,
     name::{ClusterName, ServiceName},
-    single_active::Command,
-    statement::single_active::{Record, Term},
+    single_active::{Claim, Command},
+    statement::single_active::{Decision, Record, Term},
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,4 +52,91 @@ pub struct SwitchoverRequest {
     /// The reason, for the history.
     #[serde(default)]
     pub reason: String,
+}
+
+/// An item of `GET /api/switchovers`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct SwitchoverState {
+    /// What release 0.4.0 answers too.
+    #[serde(flatten)]
+    pub row: SwitchoverRow,
+    /// The record with its history. `None`: no cluster has become active yet, or control has release 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decision: Option<Decision>,
+}
+
+impl From<SwitchoverRow> for SwitchoverState {
+    fn from(row: SwitchoverRow) -> Self {
+        Self { row, decision: None }
+    }
+}
+
+/// The body of `POST /api/switchovers`, whose response is a [`Decision`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SwitchoverStep {
+    /// What release 0.4.0 reads too.
+    #[serde(flatten)]
+    pub request: SwitchoverRequest,
+    /// The number with which the command has claimed the switchover.
+    #[serde(default)]
+    pub owner: Option<u64>,
+    /// With `force`: the decisions that the command has read in other clusters, or that of `result`.
+    #[serde(default)]
+    pub decisions: Vec<Decision>,
+}
+
+impl From<SwitchoverRequest> for SwitchoverStep {
+    fn from(request: SwitchoverRequest) -> Self {
+        Self { request, owner: None, decisions: vec![] }
+    }
+}
+
+/// The body of `POST /api/switchovers/claims`. The response is `null`, or says who occupies the switchover.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClaimRequest {
+    /// The service.
+    pub service: ServiceName,
+    /// A random number of the command.
+    pub owner: u64,
+    /// What the command asks for.
+    pub claim: Claim,
+    /// Who runs it.
+    #[serde(default)]
+    pub author: String,
+}
+
+impl ClaimRequest {
+    /// Returns a request without an author.
+    #[must_use]
+    pub fn new(service: ServiceName, owner: u64, claim: Claim) -> Self {
+        Self { service, owner, claim, author: String::new() }
+    }
+}
+
+/// The body of `POST /api/switchovers/ends`, which lets all clusters serve a service again. The response is a [`Decision`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EndRequest {
+    /// The service.
+    pub service: ServiceName,
+    /// The term that the operator has seen.
+    pub term: Term,
+    /// Who asks.
+    #[serde(default)]
+    pub author: String,
+    /// The reason, for the history.
+    #[serde(default)]
+    pub reason: String,
+}
+
+impl EndRequest {
+    /// Returns a request without an author and a reason.
+    #[must_use]
+    pub fn new(service: ServiceName, term: Term) -> Self {
+        Self { service, term, author: String::new(), reason: String::new() }
+    }
 }

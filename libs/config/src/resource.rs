@@ -12,6 +12,7 @@ pub mod gateway_api;
 pub mod ingress;
 pub mod istio;
 pub mod kubernetes;
+pub(crate) mod manager_fences;
 mod parse;
 mod parsed_file;
 pub mod proxy_service;

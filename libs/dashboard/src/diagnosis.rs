@@ -55,7 +55,7 @@ pub(crate) struct News {
 /// The problems of the mesh, and what it takes to find the next ones.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnosis {
-    /// At most [`MAX_PROBLEMS`], the most fundamental first.
+    /// At most [`MAX_PROBLEMS`], broken promises first, and then the most fundamental.
     pub(crate) problems: Vec<Problem>,
     /// The number of problems that are left out.
     pub(crate) omitted: usize,
@@ -87,6 +87,7 @@ impl Diagnosis {
         symptoms.extend(services::unhealthy_endpoints(state));
         symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());
         self.problems = self.lasting(symptoms, state.now_ms);
+        self.problems.sort_by_key(|problem| !problem.kind.breaks_promise());
         self.omitted = self.problems.len().saturating_sub(MAX_PROBLEMS);
         self.problems.truncate(MAX_PROBLEMS);
     }

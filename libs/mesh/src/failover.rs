@@ -13,7 +13,8 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`operators`] | the clusters whose policies and operations apply to a cluster |
-//! | [`precedence`] | the policy that applies to a service |
+//! | [`precedence`] | the policy that applies to a service, and its promises |
+//! | [`inheritance`] | keeps the promises of a cluster that no longer administers |
 //! | [`tiers`] | the tiers of a service for one importing cluster |
 //! | [`failure_detector`] | the health of a remote cluster |
 //! | [`rtt`] | the distance of a remote cluster |
@@ -36,6 +37,7 @@ mod comparison;
 pub mod connections;
 pub mod drill;
 pub mod failure_detector;
+pub mod inheritance;
 pub mod load_forecast;
 pub mod operators;
 pub mod precedence;

@@ -4,16 +4,28 @@
 //! A: Serving ──begin──► A: Closing ──all proxies of A confirm──► B: Holding ──release──► B: Serving
 //!      ▲──────────────────abort─┴──────────────────────────────────────┘ ▲──force, at B
 //! ```
-//! Three rules keep two clusters from serving at once, unless a switchover is forced:
+//! The [`Arbiter`] of each cluster decides which record to follow, and whether the cluster may act on it:
 //!
-//! 1. Only the active cluster writes the next record, and it names another cluster only once its proxies are closed.
-//! 2. A cluster stores each record before it writes the next, so a restart forgets at most one step. If that step may be a
-//!    handover, all other clusters of the service must answer a challenge first ([`Participant`]). Otherwise the cluster
-//!    waits for them only briefly, in case it has missed a forced switchover, and goes on without the federation.
-//! 3. A proxy opens only for a ticket that it has drawn in the current round ([`Gate`]). So neither its disk nor a
+//! 1. A policy only proposes the first active cluster. That cluster writes the first record once the other members consent.
+//!    From then on the record counts, with or without a policy, until an operator ends the mode.
+//! 2. A cluster cannot tell a restart from a restore. So after each start it is in [`Doubt`], until the other clusters of
+//!    the service consent, a proxy that is still open proves that it never stopped serving, or an operator forces it.
+//! 3. A record replaces only a record of which its author knew. Rivals stay as they are, until a cluster that serves, or
+//!    an operator, writes a record that includes both.
+//!
+//! The handover itself keeps two more rules:
+//!
+//! 4. Only the active cluster writes the next record, after it has stored the last. It names another cluster only once its
+//!    proxies are closed ([`Participant`]).
+//! 5. A proxy opens only for a ticket that it has drawn in the current round ([`Gate`]). So neither its disk nor a
 //!    replica of control that lags can open it.
+//!
+//! One command at a time runs a switchover ([`Ownership`]). `scenarios/model` explores these rules with a model checker.
 
+mod arbiter;
+mod facts;
 mod gate;
+mod ownership;
 mod participant;
 #[cfg(test)]
 mod simulation;
@@ -21,6 +33,9 @@ mod simulation;
 mod tests;
 
 pub use self::{
+    arbiter::{Arbiter, Doubt, Memory, Objection},
+    facts::{Facts, Member},
     gate::{Access, Gate, GateReport},
+    ownership::{Claim, Occupied, Ownership},
     participant::{Command, Participant, Refusal, Surroundings},
 };

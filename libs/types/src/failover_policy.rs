@@ -2,7 +2,8 @@
 //! of several policies applies to a service (docs/architecture/decisions.md, 10 and 27).
 //!
 //! A policy applies to services of its own namespace. Policies of the namespace `isthmus-system` apply to any. If
-//! several select a service, the most specific one applies, then the importing cluster's own, then the oldest.
+//! several select a service, the most specific one applies, then the importing cluster's own, then the oldest. Its
+//! *promises*, which are the constraints and `singleActive`, come from the other policies if it states none.
 
 mod burn_rate;
 mod cap;
@@ -93,10 +94,18 @@ pub struct PublishedPolicy {
     /// Its specification.
     #[serde(with = "published_spec")]
     pub spec: FailoverPolicy,
-    /// True if it is what could be read of an invalid policy. It then adds its constraints to the policy that applies, and
+    /// True if it is what could be read of an invalid policy. It then adds its promises to the policy that applies, and
     /// displaces none. It travels in the extension of a statement.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
+}
+
+impl PublishedPolicy {
+    /// Returns `namespace/name`.
+    #[must_use]
+    pub fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
 }
 
 /// When and how fast traffic returns.
@@ -138,8 +147,15 @@ impl Constraints {
         Self { regions: vec!["none, because its constraints are invalid".into()], never: vec![] }
     }
 
-    /// Adds the restrictions of a rejected edit. Regions that have nothing in common with those in force are ignored,
-    /// because both together would allow no cluster.
+    /// Returns true if these constraints may allow a cluster that `other` rules out.
+    #[must_use]
+    pub fn allows_more_than(&self, other: &Self) -> bool {
+        let has_other_regions = self.regions.is_empty() || self.regions.iter().any(|one| !other.regions.contains(one));
+        !other.regions.is_empty() && has_other_regions || other.never.iter().any(|one| !self.never.contains(one))
+    }
+
+    /// Adds the restrictions of another policy, or of a rejected edit. Regions that have nothing in common with those in
+    /// force are ignored, because both together would allow no cluster.
     pub fn tighten(&mut self, edit: &Self) {
         if self.regions.iter().any(|region| edit.regions.contains(region)) {
             self.regions.retain(|region| edit.regions.contains(region));
@@ -186,6 +202,12 @@ impl FailoverPolicy {
     #[must_use]
     pub fn effective_spill(&self) -> Spill {
         self.spill.unwrap_or(if self.tiers.is_empty() { Spill::Mesh } else { Spill::Tier })
+    }
+
+    /// Returns true if it has constraints or `singleActive`.
+    #[must_use]
+    pub fn has_promises(&self) -> bool {
+        self.constraints != Constraints::default() || self.single_active.is_some()
     }
 
     /// Returns all errors as (field, reason). `namespace` is the policy's own.

@@ -1,6 +1,7 @@
 //! The statements that clusters publish to each other. `isthmus-wire` has the signed envelope with key and version;
 //! this module has the content.
 
+pub mod annex;
 pub mod content_index;
 pub mod extension;
 pub mod lww_map;

@@ -38,7 +38,8 @@ async fn leave(member: SocketAddr, status: &Value, progress: &Progress, dry_run:
         progress.step("promoted", format_args!("{successor} to an administering cluster"));
         progress.step(
             "note",
-            format_args!("the failover policies of {own} end when it leaves; apply those that you need in {successor}"),
+            format_args!("the failover policies of {own} end when it leaves, unless they have constraints or singleActive; apply \
+                 those that you need in {successor}"),
         );
     }
     if !dry_run {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::support::{self, TIMEOUT, TestMesh, eventually};
 
+const FIRST_NUMBER: u8 = 176;
 const OBJECTS: &str = "
 apiVersion: v1
 kind: Service
@@ -61,6 +62,32 @@ fn a_switchover_is_held_taken_back_resumed_and_forced() {
     expect_greeting(&connect(), "us-east").unwrap();
 }
 
+#[test]
+fn the_mode_outlives_its_policy_until_a_command_ends_it() {
+    let mesh = TestMesh::new(FIRST_NUMBER);
+    mesh.run_ok(&["up", "--clusters", "2", "--no-ingress", "--detach"]);
+    let connect = || connect_in(FIRST_NUMBER + 1);
+    start_servers(&mesh);
+    eventually("us-east serves", || expect_greeting(&connect(), "us-east"));
+    let end = ["switchover", "db.bookinfo", "--end"];
+    assert!(String::from_utf8_lossy(&mesh.run(&end).stderr).contains("still applies"));
+
+    let (without_policy, _) = OBJECTS.rsplit_once("---").unwrap();
+    for cluster in ["us-east", "us-west"] {
+        std::fs::write(support::config(&mesh.state(), cluster).join("db.yaml"), without_policy).unwrap();
+    }
+    eventually("no policy is left", || {
+        let shown = mesh.run_ok(&["switchover", "db.bookinfo"]);
+        if shown.contains("--end") { Ok(()) } else { Err(shown) }
+    });
+    expect_greeting(&connect(), "us-east").unwrap();
+    eventually("the mode ends", || {
+        let ended = mesh.run(&end);
+        if ended.status.success() { Ok(()) } else { Err(format!("{ended:?}")) }
+    });
+    eventually("us-west serves its own clients", || expect_greeting(&connect(), "us-west"));
+}
+
 fn start_servers(mesh: &TestMesh) {
     let state: Value = serde_json::from_slice(&std::fs::read(mesh.state().join("mesh.json")).unwrap()).unwrap();
     for cluster in state["plan"]["clusters"].as_array().unwrap() {
@@ -84,7 +111,12 @@ fn start_servers(mesh: &TestMesh) {
 
 /// Opens a connection of a client in us-west.
 fn connect() -> TcpStream {
-    let mut proxy = TcpStream::connect("127.175.11.1:15080").unwrap();
+    connect_in(175)
+}
+
+/// Opens a connection of a client in the cluster with this number.
+fn connect_in(number: u8) -> TcpStream {
+    let mut proxy = TcpStream::connect(format!("127.{number}.11.1:15080")).unwrap();
     proxy.set_read_timeout(Some(TIMEOUT)).unwrap();
     let host = "db.bookinfo.svc.clusterset.local:7432";
     write!(proxy, "CONNECT {host} HTTP/1.1\r\nHost: {host}\r\n\r\n").unwrap();

@@ -1,14 +1,12 @@
 //! Says why a single-active service is not served, or may have two writers, and what to do about it.
 
-use std::collections::BTreeSet;
-
 use isthmus_dashboard::{
     api::ProblemKind::{self, NoActiveCluster, StandbyOpen, TwoPrimaries},
     summary::ReportedProblem,
 };
 use isthmus_mesh::{
     name::{ClusterName, ServiceName},
-    single_active::{Participant, Surroundings},
+    single_active::{Arbiter, Doubt, Facts},
     statement::single_active::Phase,
 };
 
@@ -16,36 +14,22 @@ use isthmus_mesh::{
 pub(super) struct Situation<'a> {
     pub(super) service: &'a ServiceName,
     pub(super) cluster: &'a ClusterName,
-    pub(super) participant: &'a Participant,
-    pub(super) around: &'a Surroundings,
-    pub(super) lost: &'a BTreeSet<ClusterName>,
+    pub(super) arbiter: &'a Arbiter,
+    pub(super) facts: &'a Facts,
     pub(super) has_unmeshed_endpoints: bool,
     pub(super) store_error: Option<&'a str>,
 }
 
 impl Situation<'_> {
     pub(super) fn problems(&self) -> Vec<ReportedProblem> {
-        let Self { service, cluster, participant, around, .. } = *self;
-        let active = &participant.record().active;
-        let outage = if active == cluster { self.why_closed() } else { self.why_unreachable() };
-        let mut problems = Vec::from_iter(outage);
-        if around.ready.len() > 1 {
-            let ready = Vec::from_iter(around.ready.iter().map(ClusterName::as_str)).join(" and ");
-            let text = format!("{service} has ready endpoints in {ready}, so {active} stays active");
-            problems.push(self.problem(TwoPrimaries, active, text, "check whether the database has two primaries"));
+        let Self { service, cluster, arbiter, facts, .. } = *self;
+        // The record outlives an application that was removed, which no client misses.
+        if facts.policy.is_none() && !facts.has_service && !facts.members.values().any(|member| member.has_service) {
+            return vec![];
         }
-        for (peer, _) in around.peers.iter().filter(|(peer, view)| view.is_none() && !self.lost.contains(*peer)) {
-            let text = format!("{peer} exports {service}, but does not enforce singleActive");
-            problems.push(self.problem(StandbyOpen, peer, text, "upgrade it, and let the policy apply there"));
-        }
-        if self.has_unmeshed_endpoints {
-            let text = format!("{service} has endpoints without a proxy in {cluster}, which refuse no local client");
-            problems.push(self.problem(StandbyOpen, cluster, text, "add these pods to the mesh"));
-        }
-        if let Some(unclosed) = self.unclosed().filter(|_| active != cluster) {
-            let text = format!("{cluster} is a standby of {service}, but {unclosed}");
-            problems.push(self.problem(StandbyOpen, cluster, text, "restart or delete these pods"));
-        }
+        let mut problems = self.second_primaries();
+        problems.extend(self.open_standbys());
+        problems.extend(if arbiter.record().active == *cluster { self.why_closed() } else { self.why_unreachable() });
         if let Some(error) = self.store_error {
             let text = format!("{cluster} cannot store the active cluster of {service}, so switchovers wait: {error}");
             problems.push(self.problem(ProblemKind::Degraded, cluster, text, "check its disk or its API server"));
@@ -53,55 +37,143 @@ impl Situation<'_> {
         problems
     }
 
-    /// Explains why this cluster does not serve, although it is active.
+    /// Tells how to end a mode for which no policy asks any more.
+    pub(super) fn without_policy(&self) -> Option<String> {
+        let mut reports = self.facts.members.values().filter_map(|member| member.report.as_ref());
+        let has_policy = self.facts.policy.is_some() || reports.any(|report| report.has_policy);
+        (!has_policy).then(|| {
+            format!(
+                "no policy has singleActive for it any more; to let all clusters serve it, run {}",
+                self.command("--end")
+            )
+        })
+    }
+
+    fn second_primaries(&self) -> Vec<ReportedProblem> {
+        let Self { service, cluster, arbiter, facts, .. } = *self;
+        let active = &arbiter.record().active;
+        let mut problems = vec![];
+        let ready = arbiter.ready_clusters(facts);
+        if ready.len() > 1 {
+            let ready = Vec::from_iter(ready.iter().map(ClusterName::as_str)).join(" and ");
+            let text = format!("{service} has ready endpoints in {ready}, so {active} stays active");
+            problems.push(self.problem(TwoPrimaries, active, text, "check whether the database has two primaries"));
+        }
+        let overruled = arbiter.decision().and_then(|decision| decision.overruled.as_ref());
+        if let Some(overruled) = overruled.filter(|_| active == cluster) {
+            let text = format!(
+                "two clusters became active for {service} without knowing of each other; {overruled} was overruled, and may \
+                 have writes that the others lack"
+            );
+            let confirm = self.command(&format!("--to {active} --force"));
+            let remedy =
+                format!("compare the data, make sure that only {active} has a primary, and then run {confirm}");
+            problems.push(self.problem(TwoPrimaries, overruled, text, &remedy));
+        }
+        problems
+    }
+
+    fn open_standbys(&self) -> Vec<ReportedProblem> {
+        let Self { service, cluster, arbiter, facts, .. } = *self;
+        let mut problems = vec![];
+        for (peer, member) in &facts.members {
+            let is_fenced = facts.manager_fences && facts.is_dead(peer);
+            if arbiter.is_serving() && member.is_serving(peer) && !is_fenced {
+                let text = format!(
+                    "{peer} has not confirmed that it has closed {service}, so its own clients may write there"
+                );
+                let remedy =
+                    "start its control plane and federation member, or stop its server; eject it if it is lost";
+                problems.push(self.problem(StandbyOpen, peer, text, remedy));
+            }
+            if member.has_service && member.report.is_none() && member.view.is_none() && !member.is_unreachable() {
+                let text = format!("{peer} exports {service}, but does not enforce singleActive");
+                problems.push(self.problem(StandbyOpen, peer, text, "upgrade it, and let the policy apply there"));
+            }
+        }
+        if self.has_unmeshed_endpoints {
+            let text = format!("{service} has endpoints without a proxy in {cluster}, which refuse no local client");
+            problems.push(self.problem(StandbyOpen, cluster, text, "add these pods to the mesh"));
+        }
+        if let Some(unclosed) = self.unclosed().filter(|_| arbiter.record().active != *cluster) {
+            let text = format!("{cluster} is a standby of {service}, but {unclosed}");
+            problems.push(self.problem(StandbyOpen, cluster, text, "restart or delete these pods"));
+        }
+        problems
+    }
+
+    /// Explains why this cluster does not serve, although the record names it.
     fn why_closed(&self) -> Option<ReportedProblem> {
-        let Self { service, cluster, participant, around, .. } = *self;
+        let Self { service, cluster, arbiter, facts, .. } = *self;
         let abort = self.command("--abort");
-        let (text, remedy) = match &participant.record().phase {
-            _ if around.may_decide && !participant.is_confirmed(around) && !participant.is_serving() => (
-                format!(
-                    "{cluster} does not serve {service} until it hears from {}",
-                    participant.unanswered(around).join(", ")
-                ),
-                format!("if no other cluster serves it, run {}", self.command(&format!("--to {cluster} --force"))),
-            ),
-            Phase::Serving => return None,
+        if let Some(doubt) = arbiter.doubt(facts).filter(|_| facts.may_decide && !arbiter.is_serving()) {
+            let force = self.command(&format!("--to {cluster} --force"));
+            let mut text = format!("{cluster} does not serve {service}, because {doubt}");
+            let mut remedy = format!("if its server has the data and no other cluster serves it, run {force}");
+            match doubt {
+                Doubt::Undecided => {
+                    text = format!("{cluster} is the initial cluster of {service}, but lacks the Service");
+                    remedy = "apply the Service there, or name another initialCluster".into();
+                }
+                Doubt::Expelled => {
+                    remedy = format!("let it join again; only if no cluster of that mesh serves it, run {force}")
+                }
+                _ => {}
+            }
+            return Some(self.problem(NoActiveCluster, cluster, text, &remedy));
+        }
+        match &arbiter.record().phase {
+            Phase::Serving => None,
             Phase::Closing { to } => {
-                let unheard = (!participant.is_known_to(to, around)).then(|| format!("{to} has not heard of it"));
+                let heard = facts.members.get(to).and_then(|member| member.decision());
+                let has_heard = heard.is_some_and(|decision| decision.record == *arbiter.record());
+                let unheard = (!has_heard).then(|| format!("{to} has not heard of it"));
                 let reason =
                     unheard.or_else(|| self.unclosed()).unwrap_or_else(|| format!("{cluster} has not confirmed"));
-                (
-                    format!("the switchover of {service} to {to} waits, because {reason}"),
-                    format!("take it back with {abort}, or run {}", self.command(&format!("--to {to} --force"))),
-                )
+                let text = format!("the switchover of {service} to {to} waits, because {reason}");
+                let remedy =
+                    format!("take it back with {abort}, or run {}", self.command(&format!("--to {to} --force")));
+                Some(self.problem(NoActiveCluster, cluster, text, &remedy))
             }
-            Phase::Holding { from } => (
-                format!("the switchover of {service} from {from} to {cluster} is unfinished, and connections are held"),
-                format!("promote the server and run {}, or run {abort}", self.command(&format!("--to {cluster}"))),
-            ),
-        };
-        Some(self.problem(NoActiveCluster, cluster, text, &remedy))
+            Phase::Holding { from } => {
+                let text = format!("the switchover of {service} to {cluster} is unfinished, and connections are held");
+                let mut remedy = format!("promote the server and run {}", self.command(&format!("--to {cluster}")));
+                if facts.members.contains_key(from) {
+                    remedy += &format!(", or return to {from} with {abort}");
+                }
+                Some(self.problem(NoActiveCluster, cluster, text, &remedy))
+            }
+        }
     }
 
     fn why_unreachable(&self) -> Option<ReportedProblem> {
-        let active = &self.participant.record().active;
-        let state = if self.lost.contains(active) {
-            "is unreachable"
-        } else if self.around.may_decide && !self.around.peers.contains_key(active) {
-            "no cluster of that name exports it (check initialCluster)"
-        } else {
-            return None;
+        let Self { service, arbiter, facts, .. } = *self;
+        let active = &arbiter.record().active;
+        let member = facts.members.get(active);
+        let state = match member {
+            // No path leads from a witness to any cluster.
+            Some(member) if member.is_unreachable() && facts.has_gateway => "is unreachable",
+            Some(member) if member.has_service => return None,
+            _ if !facts.may_decide => return None,
+            _ if arbiter.decision_in_force().is_none() => "no cluster of that name exports it (check initialCluster)",
+            Some(_) => "does not export it",
+            None => "is not in the mesh",
         };
-        let text = format!("{active} is the active cluster of {}, and {state}", self.service);
-        let next = self.around.ready.first().map_or("CLUSTER", ClusterName::as_str);
+        let mut text = format!("{active} is the active cluster of {service}, and {state}");
+        if let Some(awaited) = arbiter.awaited_witnesses(facts).filter(|awaited| !awaited.is_empty()) {
+            let awaited = Vec::from_iter(awaited.into_iter().map(ClusterName::as_str)).join(", ");
+            text += &format!("; its manager is followed once {awaited} finds it dead too");
+        }
+        let ready = arbiter.ready_clusters(facts);
+        let next = ready.iter().find(|other| *other != active).map_or("CLUSTER", ClusterName::as_str);
         let remedy = format!("if it stays so, run {}", self.command(&format!("--to {next} --force")));
         Some(self.problem(NoActiveCluster, active, text, &remedy))
     }
 
     /// Names the proxies that may have connections. Their reports count only at the replica of control that decides.
     fn unclosed(&self) -> Option<String> {
-        let names = self.participant.unclosed(self.around).join(", ");
-        (self.around.may_decide && !names.is_empty()).then(|| {
+        let names = self.arbiter.unclosed(self.facts).join(", ");
+        (self.facts.may_decide && !names.is_empty()).then(|| {
             format!(
                 "these proxies have not confirmed that they are closed, and may be down or older than 0.4.0: {names}"
             )

@@ -1,329 +1,214 @@
-//! One single-active service: finds its clusters and its proxies.
+//! One single-active service: gives its arbiter the facts and the commands, and returns its results.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeSet, sync::Arc};
 
-use isthmus_api::{SwitchoverRequest, SwitchoverRow};
-use isthmus_config::compile::{Contents, Resources, ServiceFailover};
+use isthmus_api::{ClaimRequest, SwitchoverRow, SwitchoverState, SwitchoverStep};
+use isthmus_config::compile::Resources;
 use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_mesh::{
-    failover_policy::SwitchMode,
-    model::{
-        ClusterHealth, Fence, Resource,
-        cluster_proxy::{Replicas, ServedEndpoints},
-    },
+    model::{Fence, Resource},
     name::{ClusterName, EndpointId, ServiceName},
-    single_active::{Command, GateReport, Participant, Surroundings},
+    single_active::{Arbiter, Command, Facts, Memory, Occupied, Ownership},
     statement::{
-        Content,
-        single_active::{Record, Term, View},
+        annex::Annex,
+        single_active::{Decision, Phase, Record, Term, View},
     },
 };
 use isthmus_wire::feed::FenceReport;
 use serde::{Deserialize, Serialize};
 
-use super::{problems::Situation, store::Store};
-use crate::{clients::Clients, health::HealthTracker, registry, remote_clusters::RemoteClusters};
+use super::{inputs::Inputs, problems::Situation, servers::Servers};
 
-/// How long control waits after its start for the other clusters, which may know of a forced switchover.
-const PEER_WAIT_MS: u64 = 10_000;
-
-/// What control knows at a compilation.
-pub(crate) struct Inputs<'a> {
-    pub(crate) cluster: &'a ClusterName,
-    /// False in a standby replica.
-    pub(crate) is_leading: bool,
-    /// `None`: they are not known yet.
-    pub(crate) remote_clusters: Option<&'a RemoteClusters>,
-    pub(crate) health: &'a HealthTracker,
-    pub(crate) resources: &'a Resources,
-    pub(crate) workloads: &'a registry::Endpoints,
-    pub(crate) clients: &'a Clients,
-    /// The statements of this cluster.
-    pub(crate) contents: &'a Contents,
-    pub(crate) store: &'a Store,
-    /// The time since control started.
-    pub(crate) now_ms: u64,
-    pub(crate) unix_ms: u64,
-}
-
-impl Inputs<'_> {
-    fn resource(&self, key: &str) -> Option<&Resource> {
-        self.resources.get(key).map(AsRef::as_ref)
-    }
-
-    fn is_unheard(&self, cluster: &ClusterName) -> bool {
-        use ClusterHealth::{ControlUnreachable, Down, FederationDown};
-        matches!(self.health.health_of(cluster), Some((_, FederationDown | ControlUnreachable | Down, _)))
-    }
-
-    /// Returns true if a policy or an export that the other clusters lack is really gone. Just after a start, their
-    /// statements come from a file that may be some seconds behind.
-    pub(super) fn is_settled(&self) -> bool {
-        self.remote_clusters.is_some() && self.now_ms >= PEER_WAIT_MS
-    }
-
-    /// Returns true if a policy with `singleActive` lists a service, which need not exist.
-    pub(super) fn is_named_by_policy(&self, service: &ServiceName) -> bool {
-        const PREFIX: &str = "failover-policy/";
-        let local = self.contents.range(PREFIX.to_owned()..).take_while(|(key, _)| key.starts_with(PREFIX));
-        let remote = self.remote_clusters.into_iter().flat_map(|remote| remote.contents.values());
-        local.map(|(_, content)| content).chain(remote.flat_map(|contents| contents.others())).any(|content| {
-            let Content::FailoverPolicy(policy) = &**content else { return false };
-            let names = &policy.spec.services.names;
-            let is_listed = policy.namespace == service.namespace() && names.iter().any(|name| name == service.name());
-            policy.spec.single_active.is_some() && (is_listed || names.contains(&service.to_string()))
-        })
-    }
-}
-
-/// What is kept on disk of a service.
+/// What a replica of control keeps on its own disk of a service. Only release 0.4.0 reads the record and the peers here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    pub(super) record: Record,
-    /// The other clusters that may have become active. A cluster stays when its endpoints expire.
+    record: Record,
     peers: BTreeSet<ClusterName>,
-    /// The proxies that may have connections. A pod stays when it loses the labels of the service.
     servers: BTreeSet<EndpointId>,
 }
 
-impl Saved {
-    pub(super) fn new(record: Record) -> Self {
-        Self { record, peers: BTreeSet::new(), servers: BTreeSet::new() }
-    }
-
-    /// Follows a corrected `initialCluster`. A name that no member has cannot have served, and cannot hand over.
-    pub(super) fn correct(&mut self, initial: &ClusterName, is_member: impl Fn(&ClusterName) -> bool) {
-        if self.record.term == Term::default() && !is_member(&self.record.active) && is_member(initial) {
-            self.record = Record { term: Term { forced: 0, step: 1 }, ..Record::initial(initial.clone()) };
-        }
-    }
-}
-
 #[derive(Debug)]
-pub(super) struct Service {
+pub(crate) struct Service {
     name: ServiceName,
     cluster: ClusterName,
-    mode: SwitchMode,
-    participant: Participant,
-    around: Surroundings,
-    /// The last report on each stream.
-    reports: BTreeMap<u64, GateReport>,
-    /// False if this cluster only calls the service.
-    may_serve: bool,
-    /// False until the statements of the other clusters have arrived.
-    knows_peers: bool,
-    is_ready: bool,
+    arbiter: Arbiter,
+    /// Those of the last compilation.
+    facts: Facts,
+    servers: Servers,
+    ownership: Ownership,
     has_unmeshed_endpoints: bool,
-    /// The target ports of each local endpoint.
-    ports: BTreeMap<String, BTreeSet<u16>>,
-    /// The peers that have lost their traffic.
-    lost: BTreeSet<ClusterName>,
-    /// The peers whose control plane or federation member is away.
-    unheard: Vec<ClusterName>,
     store_error: Option<String>,
-    waits_until_ms: u64,
 }
 
 impl Service {
-    pub(super) fn new(name: &ServiceName, record: &Record, inputs: &Inputs<'_>) -> Self {
-        let cluster = inputs.cluster;
+    pub(super) fn new(name: &ServiceName, inputs: &Inputs<'_>) -> Self {
         Self {
             name: name.clone(),
-            cluster: cluster.clone(),
-            mode: SwitchMode::default(),
-            participant: Participant::new(cluster.clone(), record.clone(), fastrand::u64(..)),
-            around: Surroundings::default(),
-            reports: BTreeMap::new(),
-            may_serve: false,
-            knows_peers: false,
-            is_ready: false,
+            cluster: inputs.cluster.clone(),
+            arbiter: Arbiter::new(inputs.cluster.clone(), fastrand::u64(..)),
+            facts: Facts::default(),
+            servers: Servers::default(),
+            ownership: Ownership::default(),
             has_unmeshed_endpoints: false,
-            ports: BTreeMap::new(),
-            lost: BTreeSet::new(),
-            unheard: vec![],
             store_error: None,
-            waits_until_ms: inputs.now_ms + PEER_WAIT_MS,
         }
     }
 
-    pub(super) fn is_due(&self, now_ms: u64) -> bool {
-        !self.around.has_waited && now_ms >= self.waits_until_ms
+    /// Forgets all that a new run of control would not know.
+    pub(super) fn restart(&mut self, inputs: &Inputs<'_>) {
+        let previous = std::mem::replace(&mut self.arbiter, Arbiter::new(self.cluster.clone(), fastrand::u64(..)));
+        previous.memory().inspect(|memory| self.recall(memory, inputs));
     }
 
+    pub(super) fn recall(&mut self, memory: &Memory, inputs: &Inputs<'_>) {
+        let record = &memory.decision.record;
+        if self.decision().is_none() && record.active == self.cluster && record.phase != Phase::Serving {
+            self.ownership = Ownership::unknown(inputs.now_ms);
+        }
+        self.arbiter.recall(memory);
+    }
+
+    /// `had_endpoints` is true if the service had local endpoints in the previous compilation.
     pub(super) fn advance(
         &mut self,
-        saved: &mut Saved,
-        failover: &ServiceFailover,
-        mode: SwitchMode,
+        mut facts: Facts,
+        had_endpoints: bool,
+        saved: Option<&Saved>,
         inputs: &Inputs<'_>,
     ) {
-        let list = &failover.tier_list;
-        // The allowed regions may differ from cluster to cluster, so only `never` takes a cluster's say.
-        let exporters = list.clusters().map(|cluster| &cluster.name).chain(list.excluded.keys());
-        saved.peers.extend(exporters.cloned());
-        saved.peers.retain(|peer| !failover.policy.constraints.never.contains(peer));
-        saved.peers.insert(saved.record.active.clone());
-        // A cluster that has handed the service over must go on publishing that.
-        self.may_serve |= saved.peers.remove(&self.cluster);
-        self.mode = mode;
-        self.is_ready = list.clusters().any(|cluster| cluster.name == self.cluster && cluster.healthy > 0);
-        self.knows_peers = inputs.remote_clusters.is_some();
+        facts.was_unfenced = had_endpoints && !self.is_in_force();
+        self.servers.ids.extend(saved.into_iter().flat_map(|saved| saved.servers.iter().cloned()));
+        facts.servers = self.servers.update(&self.name, inputs);
         self.has_unmeshed_endpoints = inputs.resource(&format!("unmeshed/{}", self.name)).is_some();
-        let is_lost = |cluster: &ClusterName| inputs.health.health_of(cluster).is_some_and(|(is_lost, ..)| is_lost);
-        let ready = list.clusters().filter(|cluster| cluster.healthy > 0 && !is_lost(&cluster.name));
-        self.lost = saved.peers.iter().filter(|peer| is_lost(peer)).cloned().collect();
-        self.unheard = saved.peers.iter().filter(|peer| inputs.is_unheard(peer)).cloned().collect();
-        self.store_error.clone_from(&inputs.store.error);
-        self.around = Surroundings {
-            stored: inputs.store.current(&self.name).cloned(),
-            has_waited: inputs.now_ms >= self.waits_until_ms,
-            may_decide: inputs.is_leading && inputs.remote_clusters.is_some(),
-            peers: self.peers(saved, inputs),
-            servers: self.servers(saved, inputs),
-            ready: ready.filter(|_| mode == SwitchMode::FollowReadiness).map(|cluster| cluster.name.clone()).collect(),
-        };
-        self.participant.learn(&saved.record);
-        self.participant.advance(&self.around);
-        saved.record = self.participant.record().clone();
+        self.store_error = inputs.store.error().map(str::to_owned);
+        self.arbiter.advance(&facts);
+        self.facts = facts;
     }
 
-    fn peers(&self, saved: &mut Saved, inputs: &Inputs<'_>) -> BTreeMap<ClusterName, Option<View>> {
-        let contents = |peer: &ClusterName| inputs.remote_clusters?.contents.get(peer);
-        let view = |peer: &ClusterName| contents(peer)?.get("card")?.cluster_info()?.single_active.get(&self.name);
-        if let Some(remote) = inputs.remote_clusters.filter(|_| inputs.is_settled()) {
-            let exports = |peer: &ClusterName| contents(peer).is_none_or(|all| all.services().contains_key(&self.name));
-            saved.peers.retain(|peer| remote.memberships.contains_key(peer) && (exports(peer) || view(peer).is_some()));
-        }
-        let credible = |peer: &ClusterName| view(peer).filter(|view| is_credible(view.record.term, inputs.unix_ms));
-        saved.peers.iter().map(|peer| (peer.clone(), credible(peer).cloned())).collect()
+    pub(super) fn is_in_force(&self) -> bool {
+        self.arbiter.is_in_force(&self.facts)
     }
 
-    fn servers(&mut self, saved: &mut Saved, inputs: &Inputs<'_>) -> BTreeMap<String, Vec<Option<GateReport>>> {
-        saved.servers.retain(|id| inputs.workloads.contains_key(id));
-        self.ports.clear();
-        if let Some(Resource::Endpoints(endpoints)) = inputs.resource(&format!("endpoints/{}", self.name)) {
-            for endpoint in &endpoints.local {
-                saved.servers.insert(endpoint.id.clone());
-                self.ports.insert(endpoint.id.to_string(), endpoint.targets.values().copied().collect());
-            }
-        }
-        if inputs.resource(&ServedEndpoints::key(&self.name)).is_some()
-            && let Some(Resource::ClusterProxyReplicas(replicas)) = inputs.resource(Replicas::KEY)
-        {
-            let all = inputs.workloads.values();
-            let proxies = all.filter(|one| replicas.addresses.iter().any(|address| address.ip() == one.inbound.ip()));
-            saved.servers.extend(proxies.map(|proxy| proxy.workload.clone()));
-        }
-        let reported = std::mem::take(&mut self.reports);
-        let mut servers = BTreeMap::new();
-        for id in &saved.servers {
-            let workload = inputs.workloads.get(id);
-            let streams = workload.map(|one| inputs.clients.streams_of(id.as_str(), &one.identity)).unwrap_or_default();
-            self.reports.extend(streams.iter().filter_map(|stream| Some((*stream, *reported.get(stream)?))));
-            servers.insert(id.to_string(), streams.iter().map(|stream| reported.get(stream).copied()).collect());
-        }
-        servers
+    pub(super) fn active(&self) -> &ClusterName {
+        &self.arbiter.record().active
+    }
+
+    pub(super) fn decision(&self) -> Option<&Decision> {
+        self.arbiter.decision()
+    }
+
+    pub(super) fn memory(&self) -> Option<Memory> {
+        self.arbiter.memory()
+    }
+
+    pub(super) fn to_saved(&self) -> Saved {
+        let peers = self.memory().map(|memory| memory.peers).unwrap_or_default();
+        Saved { record: self.arbiter.record().clone(), peers, servers: self.servers.ids.clone() }
     }
 
     pub(super) fn record(&mut self, stream: u64, proxy: &str, report: &FenceReport) -> bool {
-        let FenceReport { round, ticket, is_open, is_closed, .. } = *report;
-        let report = GateReport { round, ticket, is_open, is_closed };
-        self.around.servers.contains_key(proxy) && self.reports.insert(stream, report) != Some(report)
+        self.facts.servers.contains_key(proxy) && self.servers.record(stream, report)
     }
 
-    pub(super) fn handle(&mut self, request: &SwitchoverRequest) -> Result<Record, String> {
+    pub(crate) fn claim(&mut self, request: &ClaimRequest, now_ms: u64) -> Result<(), Occupied> {
+        self.ownership.claim(request.owner, request.claim, &request.author, now_ms)
+    }
+
+    /// Takes one step of a switchover, and returns the decision after it.
+    pub(crate) fn handle(&mut self, step: &SwitchoverStep, now_ms: u64) -> Result<Decision, String> {
+        let request = &step.request;
         if let (Command::Force, Some(result)) = (&request.command, &request.result) {
-            self.participant.learn(result);
-            return Ok(self.participant.record().clone());
+            // A command of release 0.4.0 sends only the record.
+            let forced = step.decisions.first().cloned().unwrap_or_else(|| result.clone().into());
+            if forced.is_credible(self.facts.unix_ms) {
+                self.arbiter.learn(&forced);
+            }
+            return Ok(self.current());
         }
-        let Self { name, cluster, .. } = &*self;
-        if !self.may_serve {
-            return Err(format!("{cluster} cannot serve {name}: it lacks the Service, or the policy excludes it"));
+        // The old cluster takes part in a switchover that is claimed at the new cluster.
+        let is_at_new_cluster =
+            request.command == Command::Force || matches!(self.arbiter.record().phase, Phase::Holding { .. });
+        if is_at_new_cluster {
+            self.ownership.check(step.owner, now_ms).map_err(|occupied| occupied.to_string())?;
         }
-        if !self.around.may_decide {
-            return Err(format!("control of {cluster} does not know the other clusters; start its federation member"));
-        }
-        if self.mode == SwitchMode::FollowReadiness && matches!(request.command, Command::Begin(_)) {
-            return Err(format!("{name} follows the readiness of its endpoints; switch with the database's manager"));
-        }
-        self.participant.handle(&request.command, request.term, &self.around).map_err(|refusal| refusal.to_string())?;
-        Ok(self.participant.record().clone())
+        self.facts.relayed.clone_from(&step.decisions);
+        let handled = self.arbiter.handle(&request.command, request.term, &self.facts);
+        self.facts.relayed.clear();
+        handled.map_err(|objection| format!("{} refuses: {objection}", self.cluster))?;
+        Ok(self.current())
+    }
+
+    /// Ends the mode, and returns the decision that says so.
+    pub(crate) fn end(&mut self, seen: Term) -> Result<Decision, String> {
+        self.arbiter.end(seen, &self.facts).map_err(|objection| format!("{} refuses: {objection}", self.cluster))?;
+        Ok(self.current())
+    }
+
+    fn current(&self) -> Decision {
+        self.decision().cloned().unwrap_or_else(|| self.arbiter.record().clone().into())
     }
 
     /// Returns the endpoints of a standby without the proxies that are connected and do not report, if there are any.
     /// Older proxies know no fences, but refuse a service of which they are no endpoint.
     pub(super) fn without_older_proxies(&self, resources: &Resources) -> Option<Resource> {
-        if self.participant.record().active == self.cluster || !self.knows_peers {
+        if *self.active() == self.cluster || !self.facts.is_in_mesh {
             return None;
         }
         let key = format!("endpoints/{}", self.name);
         let Resource::Endpoints(all) = &**resources.get(key.as_str())? else { return None };
         let mut kept = all.clone();
-        let servers = &self.around.servers;
+        let servers = &self.facts.servers;
         kept.local.retain(|endpoint| servers.get(endpoint.id.as_str()).is_none_or(|reports| !reports.contains(&None)));
         (kept != *all).then_some(Resource::Endpoints(kept))
     }
 
-    pub(super) fn fence(&self) -> Fence {
-        Fence { ports: self.ports.clone(), ..self.participant.fence(&self.around) }
+    pub(super) fn fence(&self) -> Option<Fence> {
+        Some(Fence { ports: self.servers.ports.clone(), ..self.arbiter.fence(&self.facts)? })
     }
 
     pub(super) fn view(&self) -> Option<View> {
-        self.may_serve.then(|| self.participant.view(&self.around))
+        self.arbiter.view(&self.facts).filter(|_| self.arbiter.may_serve(&self.facts))
     }
 
-    pub(super) fn row(&self) -> SwitchoverRow {
-        SwitchoverRow {
+    pub(super) fn add_to(&self, annex: &mut Annex) {
+        annex
+            .single_active
+            .extend(self.arbiter.report(&self.facts).map(|report| (self.name.clone(), Arc::new(report))));
+        let consents = self.arbiter.consents(&self.facts);
+        annex.consents.extend((!consents.is_empty()).then(|| (self.name.clone(), consents)));
+    }
+
+    pub(super) fn state(&self) -> SwitchoverState {
+        let unheard = self.facts.members.iter().filter(|(_, member)| member.has_service && !member.is_heard());
+        let problems = self.problems().into_iter().map(|problem| format!("{}; {}", problem.text, problem.remedy));
+        let mut state = SwitchoverState::from(SwitchoverRow {
             service: self.name.clone(),
             cluster: self.cluster.clone(),
-            mode: self.mode,
-            record: self.participant.record().clone(),
-            confirmed: self.participant.is_confirmed(&self.around) && self.participant.is_stored(&self.around),
-            serving: self.participant.is_serving(),
-            may_serve: self.may_serve,
-            ready: self.is_ready,
-            unheard: self.unheard.clone(),
-            problems: self.problems().iter().map(|problem| format!("{}; {}", problem.text, problem.remedy)).collect(),
-        }
+            mode: self.facts.mode(),
+            record: self.arbiter.record().clone(),
+            confirmed: self.arbiter.can_step(&self.facts),
+            serving: self.arbiter.is_serving(),
+            may_serve: self.arbiter.may_serve(&self.facts),
+            ready: self.facts.is_ready,
+            unheard: unheard.map(|(name, _)| name.clone()).collect(),
+            problems: problems.chain(self.situation().without_policy()).collect(),
+        });
+        state.decision = self.arbiter.decision_in_force().cloned();
+        state
     }
 
     pub(super) fn problems(&self) -> Vec<ReportedProblem> {
-        let situation = Situation {
+        self.situation().problems()
+    }
+
+    fn situation(&self) -> Situation<'_> {
+        Situation {
             service: &self.name,
             cluster: &self.cluster,
-            participant: &self.participant,
-            around: &self.around,
-            lost: &self.lost,
+            arbiter: &self.arbiter,
+            facts: &self.facts,
             has_unmeshed_endpoints: self.has_unmeshed_endpoints,
             store_error: self.store_error.as_deref(),
-        };
-        situation.problems()
-    }
-}
-
-/// Returns false for a term that no mesh can have counted up to. Otherwise a compromised cluster could publish the
-/// greatest possible term, and no switchover could follow it, not even after the cluster's ejection.
-fn is_credible(term: Term, unix_ms: u64) -> bool {
-    u64::from(term.forced) <= unix_ms / 1000 && term.step <= unix_ms
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_new_initial_cluster_counts_only_if_the_first_was_no_member() {
-        for (first, active) in [("eats", "east"), ("west", "west")] {
-            let mut saved = Saved::new(Record::initial(first.parse().unwrap()));
-            saved.correct(&"east".parse().unwrap(), |name| name.as_str() != "eats");
-            assert_eq!(saved.record.active.as_str(), active);
-        }
-    }
-
-    #[test]
-    fn a_peer_cannot_use_up_the_terms() {
-        for (forced, step, expected) in [(3, 900, true), (u32::MAX, 0, false), (0, u64::MAX, false)] {
-            assert_eq!(is_credible(Term { forced, step }, 1_800_000_000_000), expected);
         }
     }
 }

@@ -1,9 +1,11 @@
-//! What the reconciler knows of the stored records, which a task of its own reads and writes.
+//! What is stored of single-active services. A program that runs the reconciler itself can attach a store of bare records.
 
 use std::collections::BTreeMap;
 
-use isthmus_mesh::{name::ServiceName, statement::single_active::Record};
-use tokio::sync::watch;
+use isthmus_mesh::{name::ServiceName, single_active::Memory, statement::single_active::Record};
+use serde::{Deserialize, Serialize};
+
+use crate::durable::{Durable, Request, Response};
 
 /// The record of each single-active service.
 pub type Records = BTreeMap<ServiceName, Record>;
@@ -26,67 +28,79 @@ pub struct StoreResponse {
     pub records: Result<Records, String>,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Store {
-    pub(crate) requests: watch::Sender<StoreRequest>,
-    /// The records of the last response, which may be outdated.
-    pub(super) records: Records,
-    pub(super) error: Option<String>,
-    tenure: u64,
-    is_leading: bool,
-    /// True if this replica has been active ever since the records were read.
-    is_current: bool,
+/// What outlives control. Release 0.4.0 reads and writes it as [`Records`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ActiveClusters(pub(super) BTreeMap<ServiceName, Memory>);
+
+impl Durable for ActiveClusters {
+    const FILE: &str = "active-clusters.json";
+    const CONFIG_MAP: &str = "isthmus-active-clusters";
+    const VERSION: u32 = 1;
+
+    fn keep_later(&mut self, stored: &Self) {
+        for (service, memory) in &mut self.0 {
+            let term = memory.decision.record.term;
+            if let Some(later) = stored.0.get(service).filter(|stored| stored.decision.record.term > term) {
+                memory.clone_from(later);
+            }
+        }
+    }
 }
 
-impl Store {
-    pub(crate) fn set_leading(&mut self, is_leading: bool) {
-        if std::mem::replace(&mut self.is_leading, is_leading) != is_leading {
-            self.tenure += 1;
-            self.is_current = false;
-        }
+impl From<Request<ActiveClusters>> for StoreRequest {
+    fn from(Request { tenure, wanted }: Request<ActiveClusters>) -> Self {
+        let records = |ActiveClusters(memories)| {
+            // A bare record cannot say that the mode has ended.
+            let in_force = memories.into_iter().filter(|(_, memory)| memory.decision.ended_ms.is_none());
+            in_force.map(|(service, memory)| (service, memory.decision.record)).collect()
+        };
+        Self { tenure, wanted: wanted.map(records) }
     }
+}
 
-    /// Asks for these records to be stored. They replace all records, so the store is read first.
-    pub(crate) fn request(&self, wanted: Option<Records>) {
-        let request = StoreRequest { tenure: self.tenure, wanted: wanted.filter(|_| self.is_current) };
-        if *self.requests.borrow() != request {
-            self.requests.send_replace(request);
-        }
-    }
-
-    /// Takes a response. Returns true if any record is stored.
-    pub(crate) fn receive(&mut self, response: StoreResponse) -> bool {
-        self.error = response.records.as_ref().err().cloned();
-        if let Ok(records) = response.records {
-            self.records = records;
-            self.is_current = self.is_leading && response.tenure == self.tenure;
-        }
-        !self.records.is_empty()
-    }
-
-    /// Returns the stored record of a service, unless another replica may have changed it.
-    pub(super) fn current(&self, service: &ServiceName) -> Option<&Record> {
-        self.records.get(service).filter(|_| self.is_current)
+impl From<StoreResponse> for Response<ActiveClusters> {
+    fn from(StoreResponse { tenure, records }: StoreResponse) -> Self {
+        let memories =
+            |records: Records| records.into_iter().map(|(service, record)| (service, record.into())).collect();
+        Self { tenure, value: records.map(memories).map(ActiveClusters) }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use isthmus_mesh::statement::single_active::Term;
+    use isthmus_runtime::disk;
 
-    #[test]
-    fn a_replica_that_becomes_active_reads_the_store_before_it_trusts_or_writes_it() {
-        let service: ServiceName = "shop/db".parse().unwrap();
-        let records = Records::from([(service.clone(), Record::initial("east".parse().unwrap()))]);
-        let mut store = Store::default();
-        store.set_leading(true);
-        for (tenure, is_current) in [(0, false), (1, true)] {
-            store.receive(StoreResponse { tenure, records: Ok(records.clone()) });
-            store.request(Some(Records::new()));
-            assert_eq!(store.current(&service).is_some(), is_current);
-            assert_eq!(store.requests.borrow().wanted.is_some(), is_current);
+    use super::*;
+    use crate::durable::Backend;
+
+    fn records(step: u64) -> Records {
+        let record = Record { term: Term { forced: 0, step }, ..Record::initial("east".parse().unwrap()) };
+        Records::from([("shop/db".parse().unwrap(), record)])
+    }
+
+    fn active_clusters(step: u64) -> ActiveClusters {
+        Response::from(StoreResponse { tenure: 0, records: Ok(records(step)) }).value.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_stored_record_is_replaced_only_by_a_greater_record() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut backend = Backend::File(directory.path().join("records"));
+        for (wanted, kept) in [(2, 2), (1, 2), (3, 3)] {
+            assert_eq!(backend.sync(Some(active_clusters(wanted))).await.unwrap(), active_clusters(kept));
+            assert_eq!(backend.sync::<ActiveClusters>(None).await.unwrap(), active_clusters(kept));
         }
-        store.set_leading(false);
-        assert_eq!(store.current(&service), None);
+    }
+
+    #[tokio::test]
+    async fn this_release_and_the_last_read_the_records_of_each_other() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("records");
+        disk::store_versioned(&path, 1, &records(1)).unwrap();
+        let mut backend = Backend::File(path.clone());
+        assert_eq!(backend.sync::<ActiveClusters>(None).await.unwrap(), active_clusters(1));
+        backend.sync(Some(active_clusters(2))).await.unwrap();
+        assert_eq!(disk::load_cache::<Records>(&path, 1).unwrap(), Some(records(2)));
     }
 }

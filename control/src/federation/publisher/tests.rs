@@ -316,10 +316,10 @@ fn the_most_pods_with_the_longest_names_fit_into_an_extension() {
         addresses: ["255.255.255.255", "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"].map(|ip| ip.parse().unwrap()).into(),
         ..pod(&format!("{label}.{label}.{label}.{}", "x".repeat(61)))
     };
-    let size = encode(&summary("a", vec![longest.clone(); MAX_PODS])).extension.len();
+    let size = encode(&summary("a", vec![longest.clone(); MAX_PODS]), None).extension.len();
     assert!((1..MAX_EXTENSION_SIZE / 2).contains(&size), "{size}");
-    let oversized = encode(&summary("a", vec![longest; 3 * MAX_PODS]));
-    assert_eq!(oversized, encode(&summary("a", vec![])));
+    let oversized = encode(&summary("a", vec![longest; 3 * MAX_PODS]), None);
+    assert_eq!(oversized, encode(&summary("a", vec![]), None));
 }
 
 #[test]

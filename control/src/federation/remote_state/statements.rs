@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use isthmus_mesh::statement::{
     Content, Version,
+    annex::Annex,
     content_index::ContentIndex,
     lww_map::{LwwMap, Outcome, Write},
 };
@@ -58,6 +59,7 @@ impl ClusterStatements {
         let completes = returns || known.is_some_and(|known| known.is_completed_by(&statement));
         let same = known.map(|known| Arc::clone(&known.content)).filter(|known| **known == *content);
         let is_new = same.is_none();
+        let annex = content.cluster_info().and_then(|_| Annex::from_extension(&statement.extension));
         // Unlike a decoded value, its clone has no spare capacity.
         let verified = Arc::new(Verified::new(statement, same.unwrap_or_else(|| Arc::new(content.clone()))));
         if let Content::Epoch { keys } = content {
@@ -72,6 +74,12 @@ impl ClusterStatements {
         let has_changed = match content {
             _ if outcome == Outcome::Stale => return Applied::Stale,
             Content::Deleted { .. } => self.remove_content(&key),
+            Content::ClusterInfo(_) if self.contents.annex().map(AsRef::as_ref) != annex.as_ref() || is_new => {
+                let contents = Arc::make_mut(&mut self.contents);
+                contents.insert(shared);
+                contents.set_annex(annex);
+                true
+            }
             _ => is_new && Arc::make_mut(&mut self.contents).insert(shared),
         };
         self.lost.remove(&key);

@@ -22,7 +22,7 @@ rules:
     verbs: [get]
   {{- if eq $role "operator" }}
   - apiGroups: [isthmus.dev]
-    resources: [dashboard/drain, dashboard/evacuate, dashboard/pin, dashboard/drill, dashboard/cancel, dashboard/revoke, dashboard/rotate, dashboard/trace]
+    resources: [dashboard/drain, dashboard/evacuate, dashboard/pin, dashboard/drill, dashboard/cancel, dashboard/revoke, dashboard/rotate, dashboard/switchover, dashboard/trace]
     verbs: [create]
   {{- end }}
 {{- end }}

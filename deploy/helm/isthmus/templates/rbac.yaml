@@ -199,10 +199,10 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [list, create, patch, delete]
-  # The active cluster of each single-active service.
+  # The active cluster of each single-active service, and the copies of the operators' policies.
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [isthmus-active-clusters]
+    resourceNames: [isthmus-active-clusters, isthmus-inherited-policies]
     verbs: [get, create, patch]
   # The Lease of the leader. Here too, one of two concurrent creates must fail.
   - apiGroups: [coordination.k8s.io]

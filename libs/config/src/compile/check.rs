@@ -1,6 +1,7 @@
 //! Collects the findings of all objects.
 
 mod ineffective_limits;
+mod lifted_constraints;
 mod overridden;
 mod regions;
 
@@ -54,6 +55,7 @@ pub(super) fn policies(
     let mut findings = vec![];
     ineffective_limits::check(&context.local_cluster, objects, services, failover, &mut findings);
     overridden::check(context, objects, failover, &mut findings);
+    lifted_constraints::check(context, objects, failover, &mut findings);
     findings
 }
 

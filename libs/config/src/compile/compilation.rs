@@ -12,7 +12,7 @@ use isthmus_mesh::{
     model::{ALL_CALLERS, Resource, Splits, TerminatingEndpoints, UnmeshedEndpoints, caller_routing_key},
     name::{ClusterName, Locality, ServiceName},
     service_address,
-    statement::Content,
+    statement::{Content, annex::InheritedPolicy},
 };
 
 use super::{
@@ -66,6 +66,7 @@ pub struct Compilation {
     context: Option<Context>,
     pins: BTreeMap<ServiceName, Vec<ClusterName>>,
     drained_zones: BTreeSet<String>,
+    inherited: Arc<[InheritedPolicy]>,
     clusterset_ips: clusterset_ip::Allocation,
     services: Services,
     index: ServiceIndex,
@@ -90,8 +91,25 @@ impl Compilation {
         self.drained_zones = zones;
     }
 
-    /// Compiles new inputs. While no zone is drained, the result equals that of [`super::compile`], whatever this
-    /// compilation was made from.
+    /// Sets the inherited policies, which the next compilations apply beside those of the operators.
+    pub fn inherit(&mut self, policies: Arc<[InheritedPolicy]>) {
+        self.inherited = policies;
+    }
+
+    /// Returns true if the policy that makes a service single-active says that its manager fences an old primary.
+    #[must_use]
+    pub fn manager_fences(&self, service: &ServiceName) -> bool {
+        self.context.as_ref().is_some_and(|context| context.policies.manager_fences(service))
+    }
+
+    /// Returns `namespace/name` of the local policies that say so.
+    #[must_use]
+    pub fn fencing_policies(&self) -> BTreeSet<String> {
+        self.context.as_ref().map(|context| context.policies.fencing_policies()).unwrap_or_default()
+    }
+
+    /// Compiles new inputs. While no zone is drained and nothing is inherited, the result equals that of
+    /// [`super::compile`], whatever this compilation was made from.
     #[must_use]
     pub fn next(self, inputs: &Inputs<'_>) -> Self {
         self.next_postponing(inputs, &|_, _| false)
@@ -135,6 +153,7 @@ impl Compilation {
             &self.workloads,
             self.remotes.regions(),
             self.drained_zones.clone(),
+            &self.inherited,
             self.context.as_ref(),
         );
         let has_new_rules = !self.context.as_ref().is_some_and(|previous| previous.has_same_rules(&context));

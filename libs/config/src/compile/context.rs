@@ -5,7 +5,12 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_mesh::{changed_keys::is_same, model::ingress::OwnGateways, name::ClusterName, statement::ImportRules};
+use isthmus_mesh::{
+    changed_keys::is_same,
+    model::ingress::OwnGateways,
+    name::ClusterName,
+    statement::{ImportRules, annex::InheritedPolicy},
+};
 
 use super::{
     Inputs,
@@ -53,6 +58,7 @@ impl Context {
         workloads: &Workloads,
         remote_regions: BTreeMap<ClusterName, Option<String>>,
         drained_zones: BTreeSet<String>,
+        inherited: &Arc<[InheritedPolicy]>,
         previous: Option<&Self>,
     ) -> Self {
         let local_cluster = inputs.local_cluster.cluster.clone();
@@ -70,7 +76,7 @@ impl Context {
             cluster_proxy: ClusterProxy::among(workloads),
             zones: inputs.local_cluster.zones.clone(),
             members: (!inputs.remote_clusters.is_empty()).then_some(members),
-            policies: Policies::new(inputs, objects, previous.map(|previous| &previous.policies)),
+            policies: Policies::new(inputs, objects, inherited, previous.map(|previous| &previous.policies)),
             wildcards: Arc::clone(objects.wildcards()),
             local_cluster,
             remote_regions,

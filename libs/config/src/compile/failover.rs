@@ -1,5 +1,7 @@
 //! Finds the failover policy of each service, its tiers of clusters, and the clusters that must not give it transit.
 
+mod sources;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -8,33 +10,32 @@ use std::{
 use isthmus_mesh::{
     changed_keys::is_same,
     failover::{
-        operators,
         precedence::{self, Candidate},
-        tiers::{self, Exporter, TierList, properties},
+        tiers::{self, Exporter, TierList},
     },
     failover_policy::{BurnRate, Constraints, FailoverPolicy, PublishedPolicy},
     model::{Endpoints, Group, TransitExclusion},
     name::{ClusterName, SYSTEM_NAMESPACE, ServiceName},
     objective::Objective,
     persistent_map::PersistentMap,
-    statement::Content,
+    statement::annex::InheritedPolicy,
 };
 
+use self::sources::{Sources, Written};
 use super::{
     Inputs,
     draft::Draft,
-    inputs::{local_objects::LocalObjects, located::Located, remote::Exported},
+    inputs::{local_objects::LocalObjects, remote::Exported},
     routing::locality::ServiceLocality,
-    statements,
 };
-use crate::resource::{Body, Object};
+use crate::resource::Object;
 
 /// The tiers of a service, and the policies that apply to it.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceFailover {
     /// The tiers.
     pub tier_list: Arc<TierList>,
-    /// The policy that applies; the default if there is none.
+    /// The policy that applies, with the promises of the other policies; the default if there is none.
     pub policy: Arc<FailoverPolicy>,
     /// All policies for the service as `namespace/name of cluster`. The first applies. Empty: the default.
     pub policies: Vec<String>,
@@ -69,36 +70,6 @@ impl ServiceFailover {
 /// The tiers and policies of each service.
 pub type FailoverByService = PersistentMap<ServiceName, ServiceFailover>;
 
-/// A policy with the cluster that wrote it.
-#[derive(Clone, Debug, PartialEq)]
-struct Written {
-    cluster: ClusterName,
-    policy: Arc<PublishedPolicy>,
-    /// Its specification alone, as services share it.
-    spec: Arc<FailoverPolicy>,
-}
-
-/// Where policies were read from. Equal sources give equal policies.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct Sources {
-    /// The local policies, each with the time of its creation in Unix milliseconds.
-    local: Vec<(Shared<Object>, u64)>,
-    /// Those of the operators of this cluster.
-    remote: Vec<(ClusterName, Shared<Content>)>,
-    /// The properties of the local cluster, including name and region.
-    properties: Arc<BTreeMap<String, String>>,
-}
-
-/// A shared value that is compared by pointer first.
-#[derive(Clone, Debug)]
-struct Shared<T>(Arc<T>);
-
-impl<T: PartialEq> PartialEq for Shared<T> {
-    fn eq(&self, other: &Self) -> bool {
-        is_same(&self.0, &other.0)
-    }
-}
-
 /// All policies that may apply to the local cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Policies {
@@ -114,9 +85,14 @@ pub(crate) struct Policies {
 
 impl Policies {
     /// Reads all policies. Returns the previous ones if nothing differs.
-    pub(super) fn new(inputs: &Inputs<'_>, objects: &LocalObjects, previous: Option<&Arc<Self>>) -> Arc<Self> {
+    pub(super) fn new(
+        inputs: &Inputs<'_>,
+        objects: &LocalObjects,
+        inherited: &Arc<[InheritedPolicy]>,
+        previous: Option<&Arc<Self>>,
+    ) -> Arc<Self> {
         let local_cluster = inputs.local_cluster.cluster.clone();
-        let sources = Sources::new(inputs, objects);
+        let sources = Sources::new(inputs, objects, inherited);
         if let Some(previous) =
             previous.filter(|previous| previous.local_cluster == local_cluster && previous.sources == sources)
         {
@@ -147,7 +123,32 @@ impl Policies {
 
     /// Returns the local policies, to be published to other clusters.
     pub(super) fn local_policies(&self) -> impl Iterator<Item = &PublishedPolicy> {
-        self.written.iter().filter(|written| written.cluster == self.local_cluster).map(|written| &*written.policy)
+        self.local().map(|written| &*written.policy)
+    }
+
+    /// Returns `namespace/name` of the local policies which say that the database's manager fences an old primary.
+    pub(super) fn fencing_policies(&self) -> BTreeSet<String> {
+        self.local().filter(|written| written.manager_fences).map(|written| written.policy.full_name()).collect()
+    }
+
+    fn local(&self) -> impl Iterator<Item = &Written> {
+        // A cluster can inherit from its predecessor of the same name.
+        self.written.iter().filter(|written| written.cluster == self.local_cluster && !written.is_inherited)
+    }
+
+    /// Returns true if the policy that makes a service single-active says that its manager fences an old primary.
+    pub(super) fn manager_fences(&self, service: &ServiceName) -> bool {
+        let all: Vec<_> = self.candidates(service).filter(|written| written.spec.single_active.is_some()).collect();
+        // Such policies select by name, so labels do not matter.
+        let candidates = all.iter().map(|written| written.candidate());
+        let ranked = precedence::by_precedence(&self.local_cluster, service, &BTreeMap::new(), candidates);
+        first_of(&ranked, &all).is_some_and(|written| written.manager_fences)
+    }
+
+    /// Returns the policies with promises, by their names in [`ServiceFailover::policies`].
+    pub(super) fn with_promises(&self) -> BTreeMap<String, &FailoverPolicy> {
+        let promising = self.written.iter().filter(|written| written.spec.has_promises());
+        promising.map(|written| (written.candidate().to_string(), &*written.spec)).collect()
     }
 
     pub(super) fn resolve(
@@ -162,14 +163,21 @@ impl Policies {
         let defined = draft.filter(|draft| draft.defined);
         let labels = defined.map(|draft| &draft.labels).or(exports.first().map(|exported| &exported.export.labels));
         let all: Vec<_> = self.candidates(service).collect();
-        let candidates = all.iter().map(|written| Candidate { cluster: &written.cluster, policy: &written.policy });
-        let mut bound = precedence::by_precedence(&self.local_cluster, service, labels.unwrap_or(&none), candidates);
-        let first = bound.first().and_then(|first| all.iter().find(|one| std::ptr::eq(&*one.policy, first.policy)));
+        let labels = labels.unwrap_or(&none);
+        let candidates = all.iter().map(|written| written.candidate());
+        let mut bound = precedence::by_precedence(&self.local_cluster, service, labels, candidates);
         let objectives = objectives_of(defined, exports);
-        let mut policy = with_objectives(first.map_or(&self.default, |first| &first.spec), &objectives);
-        for partial in bound.extract_if(bound.len().min(1).., |candidate| candidate.policy.partial) {
-            Arc::make_mut(&mut policy).constraints.tighten(&partial.policy.spec.constraints);
+        let mut policy =
+            with_objectives(first_of(&bound, &all).map_or(&self.default, |first| &first.spec), &objectives);
+        let promises = precedence::promises(&self.local_cluster, service, labels, &bound);
+        // Services go on sharing a policy to which nothing is added.
+        if promises.constraints != policy.constraints || promises.single_active != policy.single_active {
+            let own = Arc::make_mut(&mut policy);
+            own.constraints = promises.constraints;
+            own.single_active = promises.single_active;
         }
+        // Invalid policies come last, and are listed only if there is no other policy.
+        bound.truncate(bound.partition_point(|candidate| !candidate.policy.partial).max(1));
         let local = self.local_exporter(defined, endpoints);
         let local_limit = local.as_ref().and_then(|local| tiers::limit(&policy, local));
         let exporters: Vec<_> =
@@ -217,64 +225,10 @@ impl Policies {
     }
 }
 
-impl Sources {
-    fn new(inputs: &Inputs<'_>, objects: &LocalObjects) -> Self {
-        let cluster = &inputs.local_cluster.cluster;
-        let policies = objects.shared().filter(|located| matches!(located.object.body, Body::FailoverPolicy(_)));
-        let with_creation_time = |located: &Located| {
-            let metadata = &located.object.metadata;
-            let first_seen = || inputs.first_seen_ms.get(&format!("{}/{}", metadata.namespace, metadata.name)).copied();
-            let created_ms = metadata.created_ms.or_else(first_seen).unwrap_or_default();
-            (Shared(Arc::clone(&located.object)), created_ms)
-        };
-        let declared = statements::operators(inputs, objects);
-        let operators = operators::effective(cluster, declared.as_deref(), inputs.operators);
-        let remote = inputs.remote_clusters.iter().filter(|(name, _)| operators.contains(name));
-        let remote = remote.flat_map(|(name, other)| {
-            let policies = other.contents.others().filter(|one| matches!(one.as_ref(), Content::FailoverPolicy(_)));
-            policies.map(|content| (name.clone(), Shared(Arc::clone(content))))
-        });
-        let declared = statements::properties(inputs, objects);
-        Self {
-            local: policies.map(with_creation_time).collect(),
-            remote: remote.collect(),
-            properties: properties(cluster, &inputs.local_cluster.region, &declared),
-        }
-    }
-
-    /// Returns all policies. The local ones have been validated. Of a remote policy that is invalid here, as one of
-    /// another release may be, only the constraints apply.
-    fn read(&self, local_cluster: &ClusterName) -> Vec<Written> {
-        let written = |cluster: &ClusterName, policy: PublishedPolicy| Written {
-            cluster: cluster.clone(),
-            spec: Arc::new(policy.spec.clone()),
-            policy: Arc::new(policy),
-        };
-        let local = self.local.iter().filter_map(|(Shared(object), created_ms)| {
-            let Body::FailoverPolicy(spec) = &object.body else { return None };
-            let (namespace, name) = (object.metadata.namespace.clone(), object.metadata.name.clone());
-            let policy = PublishedPolicy {
-                namespace,
-                name,
-                created_ms: *created_ms,
-                spec: spec.as_ref().clone(),
-                partial: object.source.is_partial,
-            };
-            Some(written(local_cluster, policy))
-        });
-        let remote = self.remote.iter().filter_map(|(cluster, Shared(content))| match content.as_ref() {
-            Content::FailoverPolicy(policy) if policy.spec.validation_errors(&policy.namespace).is_empty() => {
-                Some(written(cluster, policy.as_ref().clone()))
-            }
-            Content::FailoverPolicy(policy) if policy.spec.constraints != Constraints::default() => {
-                let FailoverPolicy { services, constraints, .. } = policy.spec.clone();
-                let spec = FailoverPolicy { services, constraints, ..FailoverPolicy::default() };
-                Some(written(cluster, PublishedPolicy { spec, partial: true, ..policy.as_ref().clone() }))
-            }
-            _ => None,
-        });
-        local.chain(remote).collect()
-    }
+/// Returns the policy among `all` that is ranked first.
+fn first_of<'a>(ranked: &[Candidate<'_>], all: &[&'a Written]) -> Option<&'a Written> {
+    let first = ranked.first()?;
+    all.iter().copied().find(|written| std::ptr::eq(&*written.policy, first.policy))
 }
 
 fn objectives_of(defined: Option<&Draft>, exports: &[Exported<'_>]) -> Vec<Objective> {

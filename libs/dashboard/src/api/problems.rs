@@ -98,7 +98,7 @@ pub enum ProblemKind {
     NoQuorum,
     /// No cluster serves a single-active service: its switchover is unfinished, or its active cluster is lost.
     NoActiveCluster,
-    /// A single-active service follows readiness, and several clusters have ready endpoints.
+    /// A single-active service may have two primaries: several clusters have ready endpoints, or were active at once.
     TwoPrimaries,
     /// A cluster may accept connections to a single-active service while it is a standby.
     StandbyOpen,
@@ -129,6 +129,12 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
+    /// Returns true if a single-active service may have a second writer. No user can undo that, so it is shown first.
+    #[must_use]
+    pub fn breaks_promise(self) -> bool {
+        matches!(self, Self::TwoPrimaries | Self::StandbyOpen)
+    }
+
     /// Returns true if it is about a link that still carries requests.
     #[must_use]
     pub fn degrades_link(self) -> bool {

@@ -29,6 +29,7 @@ pub struct ReportedProblem {
 impl ReportedProblem {
     /// Cuts a list to the limits of a summary.
     pub fn limit(problems: &mut Vec<Self>) {
+        problems.sort_by_key(|problem| !problem.kind.breaks_promise());
         problems.truncate(MAX_PROBLEMS);
         for problem in problems {
             problem.service = problem.service.as_deref().map(|service| clip(service, MAX_TEXT));

@@ -344,6 +344,19 @@ fn a_switchover_is_a_problem_once_it_lasts() {
 }
 
 #[test]
+fn a_second_writer_comes_before_every_other_problem() {
+    let problem = |kind| ReportedProblem { kind, service: Some("shop/db".to_owned()), ..ReportedProblem::default() };
+    let mut problems = vec![problem(ProblemKind::Copied); 8];
+    problems.push(problem(ProblemKind::StandbyOpen));
+    ReportedProblem::limit(&mut problems);
+    let mut sample = Sample::new(3, 3);
+    let situation = run(&mut sample, 5, status_of(EAST, move |status| status.problems.clone_from(&problems)));
+    assert_eq!(situation.headline, "shop/db has a standby that may accept writes.");
+    assert_eq!(situation.level, crate::api::Level::Critical);
+    assert_eq!(kinds(&situation), [ProblemKind::StandbyOpen, ProblemKind::Copied]);
+}
+
+#[test]
 fn a_control_plane_with_heartbeats_and_without_summaries_is_not_healthy() {
     let mut sample = Sample::new(2, 3);
     run(&mut sample, 1, unchanged);

@@ -1,4 +1,4 @@
-//! The situation in words. The headline names the largest cause, and the level follows the harm to requests.
+//! The situation in words. The headline names a broken promise and the largest cause, and the level follows the harm.
 
 use std::collections::BTreeSet;
 
@@ -27,6 +27,11 @@ pub(crate) fn situation(
         .or_else(|| Some((Level::Notice, transition(assessment, activities)?)))
         .or_else(|| Some((Level::Notice, first_problem(problems, Level::Notice)?)))
         .unwrap_or_else(|| (Level::Ok, without_problems(state, assessment, diagnosis.failed_ratio)));
+    let broken = problems.first().filter(|problem| problem.kind.breaks_promise());
+    let headline = match broken.and_then(|problem| first_problem(problems, problem.level)) {
+        Some(promise) if promise != headline => format!("{promise} {headline}"),
+        _ => headline,
+    };
     let mut sentences = consequences(state, assessment);
     if sentences.is_empty() {
         sentences.push(match level {
@@ -44,7 +49,8 @@ pub(crate) fn situation(
     if diagnosis.omitted > 0 {
         sentences.push(format!("{} of {} problems are listed.", problems.len(), problems.len() + diagnosis.omitted));
     }
-    let level = if assessment.services.values().any(Trouble::loses_requests) { Level::Critical } else { level };
+    let is_critical = broken.is_some() || assessment.services.values().any(Trouble::loses_requests);
+    let level = if is_critical { Level::Critical } else { level };
     Situation { level, headline, detail: sentences.join(" "), problems: problems.clone() }
 }
 
@@ -106,7 +112,7 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         ProblemKind::NotReplicating => sentence(&clusters, IS, "not replicating"),
         ProblemKind::NoPath | ProblemKind::Reinstalled => sentence(&clusters, IS, "not reached by all clusters"),
         ProblemKind::NoActiveCluster => sentence(&services, IS, "served by no cluster"),
-        ProblemKind::TwoPrimaries => sentence(&services, HAS, "primaries in several clusters"),
+        ProblemKind::TwoPrimaries => sentence(&services, ["may have"; 2], "primaries in several clusters"),
         ProblemKind::StandbyOpen => sentence(&services, HAS, "a standby that may accept writes"),
         ProblemKind::Slow => sentence(&services, IS, "slow"),
         ProblemKind::PortsDiffer => sentence(&services, IS, "exported with different ports"),

@@ -1,9 +1,9 @@
-//! Finds the policy that applies to a service.
+//! Finds the policy that applies to a service, and adds up the promises of all policies that select it.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use crate::{
-    failover_policy::PublishedPolicy,
+    failover_policy::{Constraints, PublishedPolicy, SingleActive},
     name::{ClusterName, ServiceName},
 };
 
@@ -42,6 +42,39 @@ pub fn by_precedence<'a>(
     all.into_iter().map(|(_, candidate)| candidate).collect()
 }
 
+/// What holds for a service, whichever policy decides its tiers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Promises {
+    /// The clusters that it may use.
+    pub constraints: Constraints,
+    /// Set if one cluster at a time serves it.
+    pub single_active: Option<SingleActive>,
+}
+
+/// Adds up the promises of the policies that [`by_precedence`] has returned for the same arguments.
+#[must_use]
+pub fn promises(
+    importer: &ClusterName,
+    service: &ServiceName,
+    labels: &BTreeMap<String, String>,
+    ranked: &[Candidate<'_>],
+) -> Promises {
+    let scope = |Candidate { cluster, policy }: &Candidate<'_>| {
+        (policy.spec.services.specificity(&policy.namespace, service, labels), *cluster == importer)
+    };
+    let mut stating = ranked.iter().filter(|one| one.policy.spec.constraints != Constraints::default());
+    let mut constraints = Constraints::default();
+    if let Some(narrowest) = stating.next() {
+        constraints.clone_from(&narrowest.policy.spec.constraints);
+        // Only a narrower policy makes an exception. Age is no reason, and nobody knows what an invalid policy means.
+        for other in stating.filter(|other| other.policy.partial || scope(other) == scope(narrowest)) {
+            constraints.tighten(&other.policy.spec.constraints);
+        }
+    }
+    Promises { constraints, single_active: ranked.iter().find_map(|one| one.policy.spec.single_active.clone()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -66,6 +99,29 @@ mod tests {
         let valid = policy("shop", "valid", 1, ServiceSelector::default());
         let offered = [&invalid, &valid].map(|policy| Candidate { cluster: &cluster, policy });
         assert_eq!(by_precedence(&cluster, &"shop/cart".parse().unwrap(), &BTreeMap::new(), offered)[0].policy, &valid);
+    }
+
+    #[test]
+    fn only_a_narrower_policy_with_constraints_of_its_own_lifts_a_constraint() {
+        let cluster: ClusterName = "east".parse().unwrap();
+        let service = "shop/cart".parse().unwrap();
+        let never = |mut policy: PublishedPolicy, name: &str| {
+            policy.spec.constraints.never = vec![name.parse().unwrap()];
+            policy
+        };
+        let wide = never(policy("isthmus-system", "wide", 0, ServiceSelector::default()), "a");
+        let silent = policy("shop", "silent", 1, names(&["cart"]));
+        let narrow = never(policy("shop", "narrow", 2, names(&["cart"])), "b");
+        let younger = never(policy("shop", "younger", 3, names(&["cart"])), "c");
+        let excluded = |policies: &[&PublishedPolicy]| {
+            let offered = policies.iter().map(|policy| Candidate { cluster: &cluster, policy });
+            let ranked = by_precedence(&cluster, &service, &BTreeMap::new(), offered);
+            let never = promises(&cluster, &service, &BTreeMap::new(), &ranked).constraints.never;
+            never.iter().map(ClusterName::as_str).collect::<String>()
+        };
+        assert_eq!(excluded(&[&wide, &silent]), "a");
+        assert_eq!(excluded(&[&wide, &silent, &narrow]), "b");
+        assert_eq!(excluded(&[&wide, &narrow, &younger]), "bc");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use crate::{model::Fence, name::ClusterName, statement::single_active::Term};
 
 /// What a proxy does with the connections to a service, from the strictest to the most lenient.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access {
     /// It ends open connections, and accepts none.
     #[default]
@@ -15,7 +15,7 @@ pub enum Access {
 }
 
 /// What a proxy tells control about a service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct GateReport {
     /// The round of the fence that it follows.
     pub round: u64,
@@ -28,7 +28,7 @@ pub struct GateReport {
 }
 
 /// The state of one proxy for one service. It is never stored.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Gate {
     round: Option<u64>,
     ticket: u64,

@@ -1,4 +1,7 @@
-//! The state machine of one cluster for one single-active service.
+//! The handover of a single-active service, as one cluster takes part in it.
+//!
+//! The [`Arbiter`](super::Arbiter) gives the participant its record, and says whether it may act. A program can also run a
+//! participant by itself. It then takes the greatest record of any peer, and challenges its peers as release 0.4.0 does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +13,8 @@ use crate::{
     name::ClusterName,
     statement::single_active::{Phase, Record, Term, View},
 };
+
+type Servers = BTreeMap<String, Vec<Option<GateReport>>>;
 
 /// A step of a switchover that an operator asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +68,7 @@ pub struct Surroundings {
 }
 
 /// The state of one cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Participant {
     cluster: ClusterName,
     record: Record,
@@ -104,10 +109,15 @@ impl Participant {
     /// Takes a record if it is greater than the known record.
     pub fn learn(&mut self, record: &Record) {
         if *record > self.record {
-            self.record = record.clone();
-            self.round = self.round.wrapping_add(1);
-            self.is_current = false;
+            self.replace(record.clone());
         }
+    }
+
+    /// Takes any record, and begins a new round.
+    pub(super) fn replace(&mut self, record: Record) {
+        self.record = record;
+        self.round = self.round.wrapping_add(1);
+        self.is_current = false;
     }
 
     /// Learns from the peers, and takes the steps that need no operator.
@@ -115,7 +125,7 @@ impl Participant {
         for (peer, view) in &around.peers {
             let Some(view) = view else { continue };
             self.learn(&view.record);
-            if view.answers.get(&self.cluster) == Some(&self.challenge) {
+            if self.is_answered_by(view) {
                 self.answered.insert(peer.clone());
             }
         }
@@ -124,8 +134,17 @@ impl Participant {
             let precedes_handover = stored.active == self.cluster && stored.phase != Phase::Serving;
             self.is_store_complete |= !precedes_handover || stored.term < self.record.term;
         }
-        let is_confirmed = self.is_confirmed(around);
-        if is_confirmed && self.is_stored(around) && self.record.active == self.cluster {
+        if self.is_confirmed(around) {
+            self.advance_unchallenged(around);
+        }
+        // A proxy that is still open proves that there was no handover.
+        let has_witness = around.may_decide && self.has_open_proxy(&around.servers);
+        self.is_current |= has_witness || self.trusts_store(around);
+    }
+
+    /// Takes the steps that need no operator. With `may_decide`, the caller vouches that the record is current.
+    pub(super) fn advance_unchallenged(&mut self, around: &Surroundings) {
+        if around.may_decide && self.is_stored(around) && self.record.active == self.cluster {
             self.follow_readiness(around);
             // A handover that cannot arrive could not be taken back, so the new cluster must have heard of the switchover.
             if let Phase::Closing { to } = self.record.phase.clone()
@@ -136,9 +155,15 @@ impl Participant {
                 self.write(to, Phase::Holding { from: self.cluster.clone() });
             }
         }
-        // A proxy that is still open proves that there was no handover.
-        let has_witness = around.may_decide && self.reports(around).iter().any(|report| report.is_open);
-        self.is_current |= is_confirmed || has_witness || self.trusts_store(around);
+        self.is_current |= around.may_decide;
+    }
+
+    pub(super) fn is_answered_by(&self, view: &View) -> bool {
+        view.answers.get(&self.cluster) == Some(&self.challenge)
+    }
+
+    pub(super) fn has_open_proxy(&self, servers: &Servers) -> bool {
+        self.reports(servers).iter().any(|report| report.is_open)
     }
 
     fn follow_readiness(&mut self, around: &Surroundings) {
@@ -157,13 +182,25 @@ impl Participant {
     /// # Errors
     /// Fails if the step could let two clusters serve, or does not fit the record. Nothing changes then.
     pub fn handle(&mut self, command: &Command, seen: Term, around: &Surroundings) -> Result<(), Refusal> {
+        if seen != self.record.term {
+            return Err(Refusal::Outdated(self.record.clone()));
+        }
+        if *command == Command::Force {
+            self.force(around);
+            return Ok(());
+        }
+        if self.record.active == self.cluster && !self.is_confirmed(around) {
+            return Err(Refusal::Unconfirmed);
+        }
+        self.take_step(command, around)
+    }
+
+    /// Takes a step of a planned switchover. The caller vouches that the record is current.
+    pub(super) fn take_step(&mut self, command: &Command, around: &Surroundings) -> Result<(), Refusal> {
         let own = self.cluster.clone();
         let record = self.record.clone();
         match (command, record.phase.clone()) {
-            _ if seen != record.term => return Err(Refusal::Outdated(record)),
-            (Command::Force, _) => self.force(around),
             _ if record.active != own => return Err(Refusal::Outdated(record)),
-            _ if !self.is_confirmed(around) => return Err(Refusal::Unconfirmed),
             _ if !self.is_stored(around) => return Err(Refusal::Unstored),
             (Command::Begin(to), _) if !is_standby(around, to) => return Err(Refusal::NoStandby(to.clone())),
             (Command::Begin(to), Phase::Serving) => self.write(own, Phase::Closing { to: to.clone() }),
@@ -235,13 +272,17 @@ impl Participant {
     /// Returns the proxies that have not confirmed in this round that they are closed.
     #[must_use]
     pub fn unclosed<'a>(&self, around: &'a Surroundings) -> Vec<&'a str> {
+        self.unclosed_among(&around.servers)
+    }
+
+    pub(super) fn unclosed_among<'a>(&self, servers: &'a Servers) -> Vec<&'a str> {
         let is_closed = |report: &Option<GateReport>| report.is_some_and(|it| it.round == self.round && it.is_closed);
-        let unclosed = around.servers.iter().filter(|(_, all)| all.is_empty() || !all.iter().all(is_closed));
+        let unclosed = servers.iter().filter(|(_, all)| all.is_empty() || !all.iter().all(is_closed));
         unclosed.map(|(name, _)| name.as_str()).collect()
     }
 
-    fn reports(&self, around: &Surroundings) -> Vec<GateReport> {
-        around.servers.values().flatten().flatten().filter(|report| report.round == self.round).copied().collect()
+    fn reports(&self, servers: &Servers) -> Vec<GateReport> {
+        servers.values().flatten().flatten().filter(|report| report.round == self.round).copied().collect()
     }
 
     /// Returns what this cluster publishes. [`Self::advance`] must have seen the same surroundings.
@@ -257,7 +298,8 @@ impl Participant {
     /// Returns what the local proxies get, without the ports.
     #[must_use]
     pub fn fence(&self, around: &Surroundings) -> Fence {
-        let granted = self.reports(around).iter().filter(|_| self.is_serving()).map(|report| report.ticket).collect();
+        let granted =
+            self.reports(&around.servers).iter().filter(|_| self.is_serving()).map(|report| report.ticket).collect();
         let servers = around.servers.keys().cloned().collect();
         Fence { record: self.record.clone(), round: self.round, servers, granted, ports: BTreeMap::new() }
     }

@@ -8,7 +8,7 @@ use crate::name::ClusterName;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct SingleActive {
-    /// The cluster that serves until the first switchover. A later change of this field moves nothing.
+    /// The first active cluster. Once it has become active, a change of this field moves nothing.
     pub initial_cluster: ClusterName,
     /// What starts a switchover.
     #[serde(default)]

@@ -5,18 +5,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use super::Content;
+use super::{Content, annex::Annex};
 use crate::{changed_keys::is_same, name::ServiceName, persistent_map::PersistentMap};
 
 /// The export and the summaries of one service, by key.
 pub type ServiceContents = BTreeMap<String, Arc<Content>>;
 
-/// The contents of one cluster's statements. As JSON it is a map from key to content.
+/// The contents of one cluster's statements. As JSON it is a map from key to content, without the annex.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "BTreeMap<String, Arc<Content>>", into = "BTreeMap<String, Arc<Content>>")]
 pub struct ContentIndex {
     services: PersistentMap<ServiceName, Arc<ServiceContents>>,
     others: BTreeMap<String, Arc<Content>>,
+    annex: Option<Arc<Annex>>,
 }
 
 impl ContentIndex {
@@ -58,6 +59,17 @@ impl ContentIndex {
         }
     }
 
+    /// Returns the annex of the card. `None`: no card has arrived, or it has no annex.
+    #[must_use]
+    pub fn annex(&self) -> Option<&Arc<Annex>> {
+        self.annex.as_ref().filter(|_| self.others.contains_key("card"))
+    }
+
+    /// Sets the annex of the card.
+    pub fn set_annex(&mut self, annex: Option<Annex>) {
+        self.annex = annex.map(Arc::new);
+    }
+
     /// Returns the exports and summaries by service.
     #[must_use]
     pub fn services(&self) -> &PersistentMap<ServiceName, Arc<ServiceContents>> {
@@ -80,8 +92,10 @@ pub fn service_of_key(key: &str) -> Option<ServiceName> {
 
 impl PartialEq for ContentIndex {
     fn eq(&self, other: &Self) -> bool {
-        let Self { services, others } = self;
-        services.changes_since(&other.services, is_same).next().is_none() && *others == other.others
+        let Self { services, others, annex } = self;
+        services.changes_since(&other.services, is_same).next().is_none()
+            && *others == other.others
+            && *annex == other.annex
     }
 }
 

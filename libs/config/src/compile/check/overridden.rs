@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_mesh::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::{
+    failover_policy::{Constraints, FailoverPolicy},
+    name::SYSTEM_NAMESPACE,
+};
 
 use crate::{
     compile::{
@@ -24,6 +27,7 @@ pub(crate) fn check(
     if !objects.shared().any(|located| matches!(located.object.body, Body::FailoverPolicy(_))) {
         return;
     }
+    let promising = context.policies.with_promises();
     let mut binding = BTreeSet::<&String>::new();
     let mut preceded = BTreeMap::<&String, BTreeSet<&String>>::new();
     for ordered in failover.values() {
@@ -31,6 +35,9 @@ pub(crate) fn check(
         binding.insert(first);
         for other in others {
             preceded.entry(other).or_default().insert(first);
+            if promising.get(other).is_some_and(|policy| is_any_promise_kept(policy, &ordered.policy)) {
+                binding.insert(other);
+            }
         }
     }
     for located in objects.shared().filter(|located| matches!(located.object.body, Body::FailoverPolicy(_))) {
@@ -52,6 +59,12 @@ pub(crate) fn check(
         );
         findings.push(located.finding(Kind::Overridden, "spec.services", reason));
     }
+}
+
+fn is_any_promise_kept(policy: &FailoverPolicy, effective: &FailoverPolicy) -> bool {
+    let has_constraints = policy.constraints != Constraints::default();
+    has_constraints && !effective.constraints.allows_more_than(&policy.constraints)
+        || policy.single_active.is_some() && policy.single_active == effective.single_active
 }
 
 /// Reports a policy that is meant for all services, but is in another root namespace than the system namespace. Other

@@ -16,6 +16,7 @@ use crate::resource::{
         traffic_extension::GROUP as EXTENSIONS,
     },
     kubernetes::ServiceSpec,
+    manager_fences,
     proxy_service::ProxyService,
     rollout::{ARGO_GROUP, FLAGGER_GROUP},
     slice::{EndpointSlice, SERVICE_NAME_LABEL},
@@ -134,7 +135,11 @@ pub(super) fn validation_errors(object: &Object) -> Vec<(String, String)> {
         Body::MeshConfig(config) => {
             Vec::from_iter(config.validate().err().map(|(field, reason)| (format!("spec.meshConfig.{field}"), reason)))
         }
-        Body::FailoverPolicy(policy) => policy.validation_errors(&object.metadata.namespace),
+        Body::FailoverPolicy(policy) => {
+            let mut errors = policy.validation_errors(&object.metadata.namespace);
+            errors.extend(manager_fences::validation_error(&object.metadata, policy));
+            errors
+        }
         _ => vec![],
     }
 }

@@ -14,6 +14,7 @@ use crate::resource::{
     gateway_api::Spec,
     istio::{metadata_keys::Place, script_limits},
     kubernetes::{CAPACITY_ANNOTATION, GLOBAL_ANNOTATION},
+    manager_fences,
 };
 
 const PREFIX: &str = "isthmus.dev/";
@@ -37,6 +38,7 @@ const KEYS: &[OwnKey] = &[
     OwnKey { key: script_limits::TIME_ANNOTATION, label_of: &[], annotation_of: &["EnvoyFilter", "TrafficExtension"] },
     OwnKey { key: GLOBAL_ANNOTATION, label_of: &["Service", "Namespace"], annotation_of: &["Service", "Namespace"] },
     OwnKey { key: CAPACITY_ANNOTATION, label_of: &[], annotation_of: &["Service"] },
+    OwnKey { key: manager_fences::ANNOTATION, label_of: &[], annotation_of: &["FailoverPolicy"] },
     OwnKey { key: AVAILABILITY_ANNOTATION, label_of: &["Service"], annotation_of: &["Service"] },
     OwnKey { key: LATENCY_ANNOTATION, label_of: &[], annotation_of: &["Service"] },
     OwnKey { key: READERS_ANNOTATION, label_of: &[], annotation_of: &["Secret"] },

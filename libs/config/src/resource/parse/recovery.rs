@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use super::{
-    DEFAULT_NAMESPACE, Document, invalid_constraints, invalid_policy, items,
+    DEFAULT_NAMESPACE, Document, invalid_policy, invalid_promises, items,
     measure::{self, FileBudget},
     node::Node,
     spelling::shorten,
@@ -29,7 +29,7 @@ const MAX_KEPT_BYTES: usize = 512;
 
 /// Returns the security policies of a file that is refused: the valid ones as they are written, and each other one as
 /// [`SecuritySpec::Invalid`]. Policies beyond the limit of a file count as invalid. `text` may be that of an
-/// [`Undecodable`](super::Undecodable) file. FailoverPolicies with constraints are returned too, the invalid ones with
+/// [`Undecodable`](super::Undecodable) file. FailoverPolicies with promises are returned too, the invalid ones with
 /// nothing but these. So are the objects with an authorizer or a script that may be a guard, of which the invalid ones
 /// are marked as partial.
 #[must_use]
@@ -44,7 +44,7 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
                 for item in text::split_items(document) {
                     let invalid =
                         invalid_policy::from_text(item, &KINDS, DEFAULT_NAMESPACE).or_else(|| guard_from_text(item));
-                    let Some(invalid) = invalid.or_else(|| invalid_constraints::from_text(item)) else { continue };
+                    let Some(invalid) = invalid.or_else(|| invalid_promises::from_text(item)) else { continue };
                     recovery.add_reduced(invalid);
                 }
             }
@@ -88,7 +88,7 @@ impl Recovery {
             return self.add_guard(line, item);
         }
         let invalid = invalid_policy::from_tree(line, item, DEFAULT_NAMESPACE);
-        let Some(invalid) = invalid.or_else(|| invalid_constraints::from_tree(line, item)) else { return };
+        let Some(invalid) = invalid.or_else(|| invalid_promises::from_tree(line, item)) else { return };
         let size = measure::size(item);
         if self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some() {
             return self.add_reduced(invalid);

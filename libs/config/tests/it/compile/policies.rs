@@ -1,6 +1,9 @@
 //! The policy that applies to a service, and findings for those that do not.
 
-use isthmus_config::{compile::finding::Kind, resource::parse_documents};
+use isthmus_config::{
+    compile::finding::Kind,
+    resource::{Body, parse_documents, recover_policies},
+};
 use isthmus_mesh::name::ServiceName;
 
 use crate::compile::support::{Cluster, DETAILS, POLICY, finding_fields};
@@ -68,8 +71,10 @@ fn the_age_of_a_policy_is_its_creation_time_in_the_api_server() {
 
 #[test]
 fn an_overridden_policy_is_reported_with_the_one_that_applies() {
-    let details = POLICY.replace("name: resident,", "name: late, creationTimestamp: \"2026-01-02T03:04:05Z\",");
-    let all = POLICY.replace("name: resident,", "name: all,").replace("services: {names: [details]}, ", "");
+    // A policy whose constraints hold has an effect, whichever policy decides the tiers.
+    let tuning = POLICY.replace("constraints: {never: [west]}", "whenFull: Fail");
+    let details = tuning.replace("name: resident,", "name: late, creationTimestamp: \"2026-01-02T03:04:05Z\",");
+    let all = tuning.replace("name: resident,", "name: all,").replace("services: {names: [details]}, ", "");
     let overridden = |files: &[&str]| {
         let compiled = Cluster::new("west", files, &["a"]).compile();
         let overridden_policies = compiled.findings.iter().filter(|finding| finding.kind == Kind::Overridden);
@@ -129,4 +134,62 @@ fn an_invalid_objective_is_reported_and_the_other_one_counts() {
     assert_eq!(finding_fields(&compiled), [(Kind::Invalid, "metadata.annotations[isthmus.dev/slo-availability]")]);
     let objectives = compiled.failover.values().flat_map(|failover| &failover.objectives);
     assert_eq!(objectives.map(ToString::to_string).collect::<Vec<_>>(), ["99 % within 1s"]);
+}
+
+#[test]
+fn a_narrower_policy_lifts_only_the_constraints_that_it_replaces_and_gets_a_warning() {
+    let policy = |name: &str, spec: &str| {
+        let head = "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy";
+        format!("{head}\nmetadata: {{name: {name}, namespace: bookinfo}}\nspec: {{{spec}}}\n")
+    };
+    let wide = policy("wide", "constraints: {regions: ['@SameAsImporter@']}");
+    let details = ServiceName::new("bookinfo", "details").unwrap();
+    let compile = |narrow: &str| {
+        let narrow = policy("narrow", &format!("services: {{names: [details]}}, {narrow}"));
+        Cluster::new("west", &[DETAILS, &wide, &narrow], &["a"]).compile()
+    };
+    let tuned = compile("whenFull: Fail");
+    assert_eq!(finding_fields(&tuned), []);
+    assert_eq!(tuned.failover[&details].policy.constraints.regions, ["@SameAsImporter@"]);
+    assert!(tuned.failover[&details].policy.when_full.is_some());
+    let excepted = compile("constraints: {never: [east]}");
+    assert_eq!(excepted.failover[&details].policy.constraints.regions, [""; 0]);
+    assert_eq!(
+        finding_fields(&excepted),
+        [(Kind::Overridden, "spec.services"), (Kind::TakesPrecedence, "spec.constraints")]
+    );
+}
+
+#[test]
+fn single_active_outlives_a_mistake_in_its_policy() {
+    let head = "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\nmetadata: {name: db, namespace: shop}";
+    for (rest, initial) in [
+        ("singleActive: {initialCluster: east}\n  connections: {closeOver: 30 seconds}", "east"),
+        ("singleActive: {initialCluster: east}\n  tiers: [", "east"),
+        ("singelActive: {initialCluster: east}", "east"),
+        ("singleActive: {initialCluster: US East}", "an-unreadable-name"),
+        ("singleActive: true", "an-unreadable-name"),
+    ] {
+        let recovered = recover_policies(&format!("{head}\nspec:\n  services: {{names: [db]}}\n  {rest}\n"));
+        let Some(Body::FailoverPolicy(policy)) = recovered.first().map(|object| &object.body) else { panic!("{rest}") };
+        assert_eq!(policy.services.names, ["db"], "{rest}");
+        assert_eq!(policy.single_active.as_ref().unwrap().initial_cluster.as_str(), initial, "{rest}");
+    }
+}
+
+#[test]
+fn a_manager_fences_only_a_service_that_follows_readiness() {
+    for (value, mode, is_valid) in [
+        ("true", "FollowReadiness", true),
+        ("false", "Manual", true),
+        ("true", "Manual", false),
+        ("1", "FollowReadiness", false),
+    ] {
+        let text = format!(
+            "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy\n\
+             metadata: {{name: db, annotations: {{isthmus.dev/manager-fences: '{value}'}}}}\n\
+             spec: {{services: {{names: [db]}}, singleActive: {{initialCluster: east, mode: {mode}}}}}"
+        );
+        assert_eq!(parse_documents("", &text)[0].is_ok(), is_valid, "{text}");
+    }
 }

@@ -1,0 +1,10 @@
+//! State that has to outlive all pods of control. The reconciler asks a [`Store`], and a [`Backend`] reads and writes in a
+//! task of its own.
+
+mod backend;
+mod store;
+
+pub(crate) use self::{
+    backend::{Backend, Durable},
+    store::{Request, Response, Store},
+};
