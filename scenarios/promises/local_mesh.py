@@ -1,0 +1,129 @@
+"""A mesh of `isthmus up`, and what an administrator can do to it."""
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+import signal
+from collections.abc import Awaitable, Callable, Iterable
+from pathlib import Path
+from typing import Any
+
+CLUSTERS = EAST, WEST, EUROPE = "us-east", "us-west", "eu-west"
+NAMESPACE = "bookinfo"
+# Every wait ends after this time, which only a hang reaches.
+PATIENCE = 180
+API_VERSIONS = {"Service": "v1", "ServiceExport": "multicluster.x-k8s.io/v1alpha1", "FailoverPolicy": "isthmus.dev/v1alpha1"}
+
+Json = dict[str, Any]
+
+
+class Failed(Exception):
+    """The mesh has not done what the manual says."""
+
+
+async def eventually(what: str, attempt: Callable[[], Awaitable[object]]) -> None:
+    """Repeats an attempt until it neither fails nor returns False."""
+    reason = "it does not hold"
+    deadline = asyncio.get_running_loop().time() + PATIENCE
+    while asyncio.get_running_loop().time() < deadline:
+        try:
+            if await attempt() is not False:
+                return
+        except Failed as failure:
+            reason = str(failure)
+        await asyncio.sleep(0.5)
+    raise Failed(f"not within {PATIENCE} s: {what}: {reason}")
+
+
+class Mesh:
+    def __init__(self, binary: Path, folder: Path) -> None:
+        self.binary = binary
+        self.folder = folder
+        self.plan: dict[str, Json] = {}
+
+    async def isthmus(self, *arguments: str) -> str:
+        """Runs a command, and returns its standard output."""
+        pipe = asyncio.subprocess.PIPE
+        words = [*arguments, "--state-dir", str(self.folder)]
+        process = await asyncio.create_subprocess_exec(
+            self.binary, *words, stdin=asyncio.subprocess.DEVNULL, stdout=pipe, stderr=pipe
+        )
+        output, errors = await asyncio.wait_for(process.communicate(), PATIENCE)
+        if process.returncode != 0:
+            raise Failed(f"isthmus {' '.join(arguments)[:100]}: {errors.decode().strip()}")
+        return output.decode()
+
+    async def insist(self, *arguments: str) -> None:
+        """Repeats a command until it succeeds, as an operator does after a fault."""
+        await eventually(f"isthmus {arguments[0]}", lambda: self.isthmus(*arguments))
+
+    async def up(self, first_number: int) -> None:
+        await self.isthmus("up", "--detach", "--no-ingress", "--first-number", str(first_number))
+        clusters = json.loads((self.folder / "mesh.json").read_text())["plan"]["clusters"]
+        self.plan = {cluster["name"]: cluster for cluster in clusters}
+
+    def workload(self, cluster: str, app: str) -> Json:
+        workloads: list[Json] = self.plan[cluster]["workloads"]
+        return next(workload for workload in workloads if workload["labels"]["app"] == app)
+
+    def address(self, cluster: str, app: str) -> str:
+        return f"127.{self.plan[cluster]['number']}.{10 + self.workload(cluster, app)['index']}.1"
+
+    def path(self, cluster: str, *parts: str) -> Path:
+        return self.folder.joinpath("clusters", cluster, *parts)
+
+    def apply(self, clusters: Iterable[str], kind: str, name: str, spec: Json) -> None:
+        manifest = {
+            "apiVersion": API_VERSIONS[kind],
+            "kind": kind,
+            "metadata": {"name": name, "namespace": NAMESPACE},
+            "spec": spec,
+        }
+        for cluster in clusters:
+            unfinished = self.path(cluster, "config", f"{kind}-{name}.new")
+            unfinished.write_text(json.dumps(manifest))
+            unfinished.rename(unfinished.with_suffix(".yaml"))
+
+    def delete(self, clusters: Iterable[str], kind: str, name: str) -> None:
+        for cluster in clusters:
+            self.path(cluster, "config", f"{kind}-{name}.yaml").unlink(missing_ok=True)
+
+    async def pause(self, cluster: str, process: str, seconds: float) -> None:
+        status = json.loads(await self.isthmus("status", "-o", "json"))
+        processes = next(one["processes"] for one in status["clusters"] if one["name"] == cluster)
+        pid = next(one["pid"] for one in processes if one["name"] == process)
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
+
+    async def take_over(self, lost: str) -> None:
+        for survivor in CLUSTERS:
+            if survivor != lost:
+                await self.insist("federation", "take-over", "--lost", lost, "--at", survivor, "--yes")
+
+    async def rebuild(self, cluster: str) -> None:
+        """Starts a stopped cluster with nothing but its manifests."""
+        for path in self.path(cluster).iterdir():
+            if path.name in ("config", "run", "enrol"):
+                continue
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
+        await self.isthmus("cluster", "start", cluster)
+
+    async def operator(self, asked: str) -> str:
+        return (await self.isthmus("cluster", "operators", "--at", asked)).split()[0]
+
+    async def join(self, cluster: str) -> None:
+        async def attempt() -> None:
+            operator = await self.operator(next(other for other in CLUSTERS if other != cluster))
+            token = await self.isthmus("token", "create", "--at", operator, "--cluster", cluster)
+            await self.isthmus("join", "--at", cluster, token.strip())
+
+        await eventually(f"{cluster} joins", attempt)
