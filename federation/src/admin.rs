@@ -208,6 +208,7 @@ async fn set_operators(
     member.change_membership(MembershipChange::SetOperators { clusters: request.clusters.clone(), generation }).await?;
     // The next change takes its generation from this member's state.
     member.wait_for_state(|state| (state.next_operators_generation() > generation).then_some(())).await?;
+    member.wait_for_operators().await?;
     Ok(Json(json!({ "operators": request.clusters })))
 }
 

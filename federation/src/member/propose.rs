@@ -49,9 +49,26 @@ impl Member {
 
     /// Waits until `find` finds something in the state. A member applies a committed command a moment after the leader.
     pub(crate) async fn wait_for_state<T>(&self, find: impl Fn(&State) -> Option<T>) -> Result<T, Refusal> {
+        self.wait_for(|| self.with_state(&find)).await
+    }
+
+    /// Waits until the store has the operators of the state. Commands read the store, which follows the state a moment later.
+    pub(crate) async fn wait_for_operators(&self) -> Result<(), Refusal> {
+        self.wait_for(|| {
+            let stored = self.store.members();
+            self.with_state(|state| {
+                let is_operator = |cluster: &str| state.member(cluster).is_some_and(|member| member.operator);
+                let mut members = stored.iter().filter(|record| !record.ejected);
+                members.all(|record| record.operator == is_operator(&record.cluster)).then_some(())
+            })
+        })
+        .await
+    }
+
+    async fn wait_for<T>(&self, find: impl Fn() -> Result<Option<T>, Refusal>) -> Result<T, Refusal> {
         let deadline = Instant::now() + self.write_timeout();
         while Instant::now() < deadline {
-            if let Some(found) = self.with_state(&find)? {
+            if let Some(found) = find()? {
                 return Ok(found);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
