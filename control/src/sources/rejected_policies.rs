@@ -64,7 +64,9 @@ impl RejectedPolicies {
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
             let new = current.iter().filter(is_new).cloned();
             let kept = last_valid.at_current_lines().map(|object| with_edited_promises(object, &written));
-            let mut objects: Vec<_> = kept.chain(new).collect();
+            let extended =
+                policies(&last_valid).filter_map(|old| for_added_services(old, written.get(&identity(old))?));
+            let mut objects: Vec<_> = kept.chain(new).chain(extended).collect();
             objects.sort_by_key(|object| object.line);
             active.insert(file.clone(), Arc::new(objects.into_iter().collect()));
         }
@@ -92,6 +94,20 @@ fn with_edited_promises(mut object: Arc<Object>, written: &HashMap<String, &Obje
         }
     }
     object
+}
+
+/// Returns a policy with the promises of a rejected edit, for the services that only the edit names.
+fn for_added_services(last_valid: &Object, edit: &Object) -> Option<Arc<Object>> {
+    let Body::FailoverPolicy(old) = &last_valid.body else { return None };
+    let mut object = edit.clone();
+    let Body::FailoverPolicy(policy) = &mut object.body else { return None };
+    policy.services.names.retain(|name| !old.services.names.contains(name));
+    if policy.services.names.is_empty() {
+        return None;
+    }
+    object.metadata.name.push_str(".rejected-edit");
+    object.source.is_partial = true;
+    Some(Arc::new(object))
 }
 
 /// Returns the kinds and names that a policy may have after a fault has taken its namespace or its name.
@@ -161,6 +177,9 @@ mod tests {
         let unreadable = policy("constraints: {outside: [eu]}");
         assert!(after(&[&unreadable])[0].contains("its constraints are invalid"));
         assert_eq!(after(&[valid, unreadable]), never_east);
+        let for_one = policy("services: {names: [a]}\n  constraints: {never: [east]}");
+        let for_two = for_one.replace("[a]}", "[a, b]}\n  spill: Nowhere");
+        assert_eq!(after(&[for_one, for_two]), [never_east[0]; 2], "the added service has the promises too");
     }
 
     #[test]
