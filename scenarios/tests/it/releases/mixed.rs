@@ -1,16 +1,17 @@
 //! One mesh with two releases, as during an upgrade that takes one cluster after the other.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use isthmus_client::admin;
 use isthmus_localmesh::plan::bookinfo;
+use serde_json::json;
 use tokio::process::Command;
 
 use super::{MESH_LOCK, TIMEOUT, each::test_each_release, released::Release};
 use crate::{
     clusterset::{
         clients::resolve,
-        manifests::{apply, exported_headless, http_port, udp_port},
+        manifests::{apply, exported_headless, http_port, object, udp_port},
     },
     support::{RunningMesh, binary, eventually, load::get, url},
 };
@@ -58,6 +59,9 @@ async fn works_together(release: &Release, first_number: u8, released: &[&str]) 
     a_headless_export_is_called_by_both_builds(&mesh, released).await;
     drain_applies_everywhere(&mesh, "us-east", "eu-west", &binary_of("us-east")).await;
     drain_applies_everywhere(&mesh, "us-west", "us-west", &binary_of("us-west")).await;
+    if release.is_at_least("0.4.0") {
+        both_builds_hand_a_service_over(&mesh, binary_of).await;
+    }
     // The remaining two clusters run different builds.
     mesh.kill("us-east", &[]).await;
     wait_until_served_by(&mesh, "us-west", "ratings", &["eu-west"]).await;
@@ -106,6 +110,30 @@ async fn a_headless_export_is_called_by_both_builds(mesh: &RunningMesh, released
     for client in &current[1..] {
         wait_for(client, &pod).await;
         resolve(mesh, client, &pod).await.expect("the name of the pod resolves");
+    }
+}
+
+/// us-east and us-west run different builds. Each hands a single-active service to the other, with its own command.
+async fn both_builds_hand_a_service_over(mesh: &RunningMesh, binary_of: impl Fn(&str) -> PathBuf) {
+    let spec = json!({"services": {"names": ["reviews"]}, "singleActive": {"initialCluster": "us-east"}});
+    apply(mesh, "us-east", "one-writer", &[object("isthmus.dev/v1alpha1", "FailoverPolicy", "one-writer", spec)]);
+    let wait_until_active = async |active: &str| {
+        for client in CLUSTERS {
+            wait_until_served_by(mesh, client, "reviews", &[active]).await;
+        }
+    };
+    wait_until_active("us-east").await;
+    for [from, to] in [["us-east", "us-west"], ["us-west", "us-east"]] {
+        // The command refuses until all clusters have the policy.
+        eventually(&format!("the switchover to {to}"), TIMEOUT, || async {
+            let mut command = Command::new(binary_of(from));
+            command.args(["switchover", "reviews.bookinfo", "--to", to, "--state-dir"]).arg(mesh.dir.path());
+            let output = command.output().await?;
+            anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            Ok(())
+        })
+        .await;
+        wait_until_active(to).await;
     }
 }
 
