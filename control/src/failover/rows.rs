@@ -77,7 +77,8 @@ impl Failover {
             since_seconds: active.map_or(0, |(_, since)| now.saturating_sub(*since).as_secs()),
             changes_when,
             policies: service_failover.policies.clone(),
-            spill: Some(service_failover.policy.effective_spill()),
+            // The requests of a single-active service never leave its active cluster.
+            spill: service_failover.policy.single_active.is_none().then(|| service_failover.policy.effective_spill()),
             when_full: service_failover.policy.when_full,
             clusters,
             open_connections: BTreeMap::new(),

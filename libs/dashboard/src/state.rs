@@ -150,13 +150,13 @@ impl State {
         self.names().filter_map(|name| Some((name, self.current(name)?)))
     }
 
-    /// Returns true if the policy of a route lets one cluster at a time serve it.
+    /// Returns true if a policy lets one cluster at a time serve the service of a route. It need not decide the tiers.
     pub(crate) fn is_single_active(&self, route: &Route<'_>) -> bool {
-        self.membership.members.iter().any(|member| {
-            let mut policies = member.policies.iter().filter(|policy| policy.spec.single_active.is_some());
-            policies
-                .any(|policy| route.entry.policy == format!("{}/{} of {}", policy.namespace, policy.name, member.name))
-        })
+        let policies = self.membership.members.iter().flat_map(|member| &member.policies);
+        let mut services = policies
+            .filter(|policy| policy.spec.single_active.is_some())
+            .flat_map(|policy| policy.spec.services.named_services(&policy.namespace).unwrap_or_default());
+        services.any(|service| service.to_string() == route.entry.service)
     }
 
     /// Returns the last summaries, also those of clusters that have stopped reporting.
