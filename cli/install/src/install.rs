@@ -13,7 +13,7 @@ use isthmus_kubernetes::{
     coredns::{self, CorednsConfig},
     kubectl::reference::{ObjectKind, Reference},
 };
-use isthmus_mesh::name::SYSTEM_NAMESPACE;
+use isthmus_mesh::{failover::precedence::predates_guarantees, name::SYSTEM_NAMESPACE};
 use isthmus_output::stdout;
 use serde_json::Value;
 
@@ -88,7 +88,7 @@ pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
     );
     print_root_changes(&cluster, &new, rollout).await;
     print_refused_authorizers(&cluster, rollout).await;
-    if promise_changes::concern(&old.version.to_string()) {
+    if predates_guarantees(&old.version.to_string()) {
         print_promise_changes(target, &cluster, rollout).await;
     }
     roll_out(&cluster, &new, rollout).await

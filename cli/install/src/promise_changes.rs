@@ -24,11 +24,6 @@ struct Row {
     policies: Vec<String>,
 }
 
-/// Returns true if an upgrade from this version can change anything.
-pub(crate) fn concern(version: &str) -> bool {
-    ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| version.starts_with(old))
-}
-
 /// Describes each change for the clients of a cluster. Its running control plane knows which policies select a service.
 pub(crate) async fn find(target: &MeshTarget, client: &DynamicClient) -> Result<Vec<String>> {
     let objects = client.list(&ObjectKind::new("isthmus.dev/v1alpha1", "FailoverPolicy"), None, "").await?;

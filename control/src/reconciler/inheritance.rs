@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_mesh::{
-    failover::{
-        inheritance::{Administration, Inheritance},
-        operators,
-    },
+    failover::inheritance::{Administration, Inheritance},
     name::ClusterName,
     statement::{Content, annex::InheritedPolicy},
 };
@@ -65,8 +62,7 @@ impl Reconciler {
         self.inherited.store.set_leading(is_leading);
         let in_force = match self.remote_clusters.clone() {
             Some(remote) => {
-                let declared = operators::declared(compiled.contents.get("operators").map(AsRef::as_ref));
-                let operators = operators::effective(&self.settings.cluster, declared, &remote.operators);
+                let operators = self.operators_under(compiled);
                 let members = operators.iter().filter(|name| remote.memberships.contains_key(*name));
                 let own =
                     compiled.contents.with_prefix("failover-policy/").filter_map(|(_, content)| match &**content {
@@ -76,7 +72,7 @@ impl Reconciler {
                 let mut mesh = Administration::default();
                 mesh.keys = remote.memberships.iter().map(|(name, member)| (name, member.key.as_slice())).collect();
                 mesh.operators = members.map(|name| (name, remote.contents.get(name).map(AsRef::as_ref))).collect();
-                mesh.declares_operators = declared.is_some();
+                mesh.declares_operators = compiled.contents.get("operators").is_some();
                 mesh.own_policies = own.collect();
                 self.inherited.inheritance.update(&mesh)
             }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use isthmus_api::{ClaimRequest, EndRequest, SwitchoverState, SwitchoverStep};
 use isthmus_mesh::{
-    failover::operators,
     model::Resource,
     name::ServiceName,
     single_active::{Command, Occupied},
@@ -50,14 +49,11 @@ impl Reconciler {
     fn decide_single_active(&mut self, compiled: &mut Compiled) {
         let is_leading = self.ensure_active().is_ok();
         self.active_clusters.set_leading(is_leading);
-        let remote_clusters = self.remote_clusters.as_deref();
-        let declared = operators::declared(compiled.contents.get("operators").map(AsRef::as_ref));
-        let mesh_operators = remote_clusters.map(|remote| remote.operators.as_slice()).unwrap_or_default();
         let inputs = Inputs {
             cluster: &self.settings.cluster,
             is_leading,
-            remote_clusters,
-            operators: &operators::effective(&self.settings.cluster, declared, mesh_operators),
+            remote_clusters: self.remote_clusters.as_deref(),
+            operators: &self.operators_under(compiled),
             federation: &self.federation_status,
             liveness: &self.health.liveness(self.now_ms()),
             has_gateway: !self.gateway_streams.is_empty(),

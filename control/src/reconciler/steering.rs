@@ -10,7 +10,7 @@ use isthmus_mesh::{
     statement::{Version, operation::Operation},
 };
 
-use super::{Reconciler, build_rows::json_name, snapshot_cache::SnapshotInputs, unix_ms};
+use super::{Reconciler, build_rows::json_name, compiler::Compiled, snapshot_cache::SnapshotInputs, unix_ms};
 use crate::{
     api::{Event, Scenario, ServiceForecast},
     clients::{Client, Role},
@@ -38,11 +38,16 @@ impl Reconciler {
 
     /// Returns the clusters whose policies and operations apply to this one.
     pub(super) fn effective_operators(&self) -> Vec<ClusterName> {
+        self.operators_under(&self.compiled)
+    }
+
+    /// Returns the same for a compilation that is not in force yet.
+    pub(super) fn operators_under(&self, compiled: &Compiled) -> Vec<ClusterName> {
         let remote_clusters = self.remote_clusters.as_deref();
         let mesh_operators = remote_clusters.map(|remote| remote.operators.as_slice()).unwrap_or_default();
         operators::effective(
             &self.settings.cluster,
-            operators::declared(self.compiled.contents.get("operators").map(AsRef::as_ref)),
+            operators::declared(compiled.contents.get("operators").map(AsRef::as_ref)),
             mesh_operators,
         )
     }

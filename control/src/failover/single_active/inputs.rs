@@ -7,9 +7,9 @@ use std::{
 
 use isthmus_config::compile::{Resources, ServiceFailover};
 use isthmus_mesh::{
+    failover::precedence::predates_guarantees,
     model::{ClusterHealth, Resource},
     name::{ClusterName, ServiceName},
-    selector::RELEASE_PROPERTY,
     single_active::{Facts, Member},
     statement::{ClusterInfo, content_index::ContentIndex},
 };
@@ -140,6 +140,5 @@ fn published(contents: &ContentIndex, service: &ServiceName) -> Member {
 
 /// Returns true for a release before 0.5.0. A missing annex would not prove that, because an extension can be dropped.
 fn is_legacy(card: &ClusterInfo) -> bool {
-    let release = card.properties.get(RELEASE_PROPERTY);
-    release.is_none_or(|release| ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| release.starts_with(old)))
+    card.release().is_none_or(predates_guarantees)
 }

@@ -52,6 +52,13 @@ pub struct Promises {
     pub single_active: Option<SingleActive>,
 }
 
+/// Returns true for a release before 0.5.0, which takes both promises from the first policy, and enforces `singleActive`
+/// without the consent of other clusters.
+#[must_use]
+pub fn predates_guarantees(release: &str) -> bool {
+    ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| release.starts_with(old))
+}
+
 /// Adds up the promises of the policies that [`by_precedence`] has returned for the same arguments.
 #[must_use]
 pub fn promises(

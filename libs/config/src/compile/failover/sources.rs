@@ -116,10 +116,9 @@ impl Sources {
     pub(super) fn read(&self, local_cluster: &ClusterName) -> Vec<Written> {
         let local = self.local.iter().filter_map(|(Shared(object), created_ms)| {
             let Body::FailoverPolicy(spec) = &object.body else { return None };
-            let (namespace, name) = (object.metadata.namespace.clone(), object.metadata.name.clone());
             let policy = PublishedPolicy {
-                namespace,
-                name,
+                namespace: object.metadata.namespace.clone(),
+                name: object.metadata.name.clone(),
                 created_ms: *created_ms,
                 spec: spec.as_ref().clone(),
                 partial: object.source.is_partial,
