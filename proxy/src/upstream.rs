@@ -11,7 +11,7 @@
 //! | `pool` | idle connections, and connections to remote clusters |
 //! | `circuit_breaker`, `lifetime` | the limits of a `connectionPool`: on what is in flight, and on each connection |
 //! | `cluster` | rate limit and request counts of a service in one cluster |
-//! | `endpoint_stats` | open requests and outlier state of endpoints |
+//! | `endpoint_stats` | the open requests and the health of each endpoint |
 //! | `path` | the state of the paths to remote clusters |
 
 pub(crate) mod application_socket;

@@ -2,15 +2,17 @@
 //! workload, and a node proxy one for each pod.
 
 pub(crate) mod admissions;
+pub(crate) mod close_reason;
+pub(crate) mod connections;
 pub(crate) mod filters;
 pub(crate) mod gates;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
-pub(crate) mod open_connections;
 pub(crate) mod pod_health;
 pub(crate) mod policies;
 mod readiness;
 mod rotation;
+pub(crate) mod routed;
 pub(crate) mod script_programs;
 mod script_versions;
 
@@ -39,15 +41,16 @@ use tokio::sync::watch;
 
 use self::{
     admissions::Admissions,
+    connections::{ClosedCounts, Connections},
     filters::{Filters, Tokens},
     gates::Gates,
     in_flight::InFlight,
     istio::{Coexistence, certificate::Renewal},
-    open_connections::{OpenConnections, OpenCounts},
     pod_health::PodHealth,
     policies::Policies,
     readiness::EndpointReadiness,
     rotation::Rotation,
+    routed::OpenCounts,
     script_programs::Programs,
 };
 use crate::{
@@ -110,6 +113,7 @@ pub(crate) struct Shared {
     pub(crate) load_stats: Mutex<BTreeMap<ClusterName, LoadStats>>,
     /// The open outbound connections, by the index of their worker.
     pub(crate) open_counts: Mutex<BTreeMap<usize, OpenCounts>>,
+    pub(crate) closed_counts: Arc<ClosedCounts>,
     pub(crate) refusals: RefusalLog,
     /// Tells when the workload drains and when it ends.
     pub(crate) drain: Drain,
@@ -170,6 +174,7 @@ impl Shared {
             passthrough: Arc::new(DestinationService::passthrough()),
             load_stats: Mutex::default(),
             open_counts: Mutex::default(),
+            closed_counts: Arc::default(),
             refusals: RefusalLog::default(),
             drain,
             in_flight: InFlight::default(),
@@ -292,7 +297,7 @@ pub(crate) struct Worker {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pools: Pools,
     pub(crate) remote_pool: RemotePool,
-    pub(crate) open_connections: Rc<OpenConnections>,
+    pub(crate) connections: Rc<Connections>,
     pub(crate) telemetry: RefCell<Telemetry>,
     /// It is made for the first script, so that a proxy without scripts has nothing of Lua.
     programs: OnceCell<Rc<Programs>>,
@@ -300,13 +305,14 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn new(number: usize, shared: Arc<Shared>, metrics: Metrics) -> Rc<Self> {
+        let connections = Connections::new(metrics.terminated.clone(), Arc::clone(&shared.closed_counts));
         let telemetry = Telemetry::new(metrics, Signals::new(&shared.outputs));
         Rc::new(Self {
             number,
             shared,
             pools: Pools::default(),
             remote_pool: RemotePool::default(),
-            open_connections: Rc::default(),
+            connections,
             telemetry: RefCell::new(telemetry),
             programs: OnceCell::new(),
         })

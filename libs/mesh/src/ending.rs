@@ -46,6 +46,13 @@ pub fn equivalent_status(status: u16, grpc_status: Option<u8>) -> u16 {
     }
 }
 
+/// Returns true if a response rejects its request: with a 4xx other than 429, or with an equivalent gRPC status. That is no
+/// failure of the service, unless another cluster accepts the same requests.
+#[must_use]
+pub fn is_rejection(status: u16, grpc_status: Option<u8>) -> bool {
+    matches!(status, 400..=428 | 430..=499) || matches!(grpc_status, Some(3 | 5 | 6 | 7 | 9 | 10 | 11 | 16))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,8 +10,8 @@
 //! | [`compression`] | whether its response is compressed, and with which coding |
 //! | [`priority`] | the order in which a client tries localities and clusters |
 //! | [`balance`], [`hash_table`] | the endpoint within a priority |
-//! | [`route_latency`] | whether it has failed if its caller gave up |
-//! | [`offer`], [`admission`], [`spill`] | whether an endpoint that is behind or failing declines it, and who is asked next |
+//! | [`route_latency`], [`response_body`] | whether it has failed if its caller gave up, before the head of the response or after it |
+//! | [`offer`], [`remarks`], [`admission`], [`spill`] | whether an endpoint that is behind or failing declines it, and who is asked next |
 //! | [`outlier`] | the endpoints that are ejected because their requests fail |
 //! | [`response_flag`] | the reason for a failed request, and whether a retry is safe |
 //! | [`retry`], [`retry_budget`] | whether an attempt is repeated, and the number of retries |
@@ -32,9 +32,12 @@ pub mod outlier;
 pub mod path;
 pub mod priority;
 pub mod rate_limit;
+pub mod remarks;
+pub mod response_body;
 pub mod response_flag;
 pub mod retry;
 pub mod retry_budget;
 pub mod route;
 pub mod route_latency;
+mod route_table;
 pub mod spill;

@@ -141,6 +141,19 @@ impl<'a> ActiveFilters<'a> {
         request: &mut Request,
         record: &Record,
     ) -> Option<Outcome> {
+        match self.check(route, request, record).await {
+            Some(denial) => Some(denial),
+            None => self.apply(route, request, record).await,
+        }
+    }
+
+    /// The first half of [`Self::after_routing`]: the authorizers and tokens of the route.
+    pub(crate) async fn check(
+        &mut self,
+        route: RouteId<'_>,
+        request: &mut Request,
+        record: &Record,
+    ) -> Option<Outcome> {
         let arrival = self.arrival;
         let has_tokens = self.scripts.as_ref().is_some_and(|scripts| !scripts.authentications.is_empty());
         let has_checks = self.chain.has_authorizers || has_tokens;
@@ -155,6 +168,17 @@ impl<'a> ActiveFilters<'a> {
             self.applicable = self.chain.applicable(&Call { head, arrival, route });
             return Some(Outcome::local(denial.response, denial.flag));
         }
+        None
+    }
+
+    /// The second half: rate limits, changes and direct responses.
+    pub(crate) async fn apply(
+        &mut self,
+        route: RouteId<'_>,
+        request: &mut Request,
+        record: &Record,
+    ) -> Option<Outcome> {
+        let arrival = self.arrival;
         let head = Rc::clone(&request.head);
         let text = HeadText::new(&head);
         let call = Call { head: text.at(self.worker, arrival.scheme, arrival.port), arrival, route };

@@ -12,21 +12,23 @@ use std::{
 use isthmus_http::{Method, Request, Response, StatusCode};
 use isthmus_mesh::{
     ending::Ending,
+    hash::fnv1a,
     name::SpiffeId,
     request::{
-        admission::{Arrival, CallerId, Ticket},
-        offer::{Decline, Offer},
+        admission::{Arrival, CallerId, Declined, Ticket},
+        response_body::BodyEvent,
         route_latency::{RouteClass, Wait},
     },
 };
 
-use super::{Application, Caller};
+use super::{Application, Caller, offer::ReceivedOffer};
 use crate::{
     clock::now,
     protocol::{
         body::{deadline::Timer, replay::may_be_long, upload::Upload},
+        headers::EXTERNAL_ADDRESS,
         mesh_headers::{DECLINED, RETRIED},
-        response::{OnEnd, ending_of, may_fail_later},
+        response::{OnEnd, ending_of, may_fail_later, rejects},
     },
     worker::{Worker, admissions::SharedAdmission},
 };
@@ -41,10 +43,16 @@ pub(super) fn caller_id(identity: &SpiffeId) -> CallerId {
     CallerId(hasher.finish())
 }
 
+/// Tells the visitors of an ingress apart. A workload that names visitors falsely only splits up its own record.
+fn id_of_visitor(caller: &Caller, request: &Request) -> CallerId {
+    let address = request.head.headers.value_of(EXTERNAL_ADDRESS);
+    address.map_or(caller.id, |address| CallerId(caller.id.0 ^ fnv1a(address.iter().copied())))
+}
+
 /// Returns the response by which the client's sidecar learns of a decline. No application or log sees it.
-pub(super) fn decline_response(decline: Decline) -> Response {
+pub(super) fn decline_response(declined: Declined) -> Response {
     let mut response = Response::new(StatusCode::SERVICE_UNAVAILABLE);
-    response.headers.append(DECLINED, decline.to_string().as_bytes());
+    response.headers.append(DECLINED, declined.text().as_bytes());
     response
 }
 
@@ -65,20 +73,23 @@ impl<'a> Admitted<'a> {
         caller: &Caller,
         application: &'a Application,
         request: &Request,
-        offer: Option<Offer>,
-    ) -> Result<Self, Decline> {
+        offer: Option<&ReceivedOffer>,
+    ) -> Result<Self, Declined> {
         let Some(shared) = &application.admission else { return Ok(Self::uncounted()) };
         let is_tunnel = request.head.method == Method::CONNECT;
         let route = (!is_tunnel).then(|| RouteClass::of(request.head.target.path_and_query()));
         let is_upload = may_be_long(&request.body);
-        let arrival =
-            Arrival { caller: caller.id, is_foreign: caller.client.import.is_some(), route, is_upload, offer };
+        let offer = offer.filter(|offer| offer.is_open());
+        let arrival = Arrival {
+            caller: id_of_visitor(caller, request),
+            is_foreign: caller.client.import.is_some(),
+            route,
+            is_upload,
+            offer: offer.map(|received| received.offer),
+        };
+        let remarks = offer.map(|received| received.remarks).unwrap_or_default();
         let now = now();
-        let mut admission = shared.lock();
-        if let Some(decline) = admission.decline(&arrival, now) {
-            return Err(decline);
-        }
-        let ticket = admission.deliver(&arrival, now, fastrand::f64());
+        let ticket = shared.lock().admit(&arrival, remarks, now, fastrand::f64())?;
         Ok(Self {
             open: Some((shared, ticket)),
             marks_retries: caller.peer.knows_offers,
@@ -130,12 +141,24 @@ impl<'a> Admitted<'a> {
         let wait = Upload::wait_until_answer(self.upload.as_ref(), answered_at.saturating_sub(ticket.began()));
         let mut admission = shared.lock();
         admission.answered(&ticket, ending, wait, answered_at);
-        if ending != Ending::Success || !may_fail_later(response) {
+        let is_rejected = rejects(response);
+        if ending != Ending::Success || is_rejected || !may_fail_later(response) {
+            if ending == Ending::Success {
+                admission.note_rejection(&ticket, is_rejected, answered_at);
+            }
             admission.ended(&ticket, ending, answered_at, fastrand::f64());
             return OnEnd::default();
         }
+        let mut open = admission.begin_body(&ticket, wait, answered_at);
         let shared = Arc::clone(shared);
-        OnEnd::new(move |ending| shared.lock().ended(&ticket, ending, now(), fastrand::f64()))
+        OnEnd::new(answered_at, move |event, is_rejected| {
+            let now = now();
+            let mut admission = shared.lock();
+            if matches!(event, BodyEvent::Ended { ending: Ending::Success, .. } | BodyEvent::Abandoned { .. }) {
+                admission.note_rejection(open.ticket(), is_rejected, now);
+            }
+            admission.observe_body(&mut open, event, now, fastrand::f64());
+        })
     }
 
     /// Counts that the application broke its connection before the response.

@@ -77,11 +77,12 @@ impl<'a> Filtering<'a> {
     }
 
     /// Takes a request through the filters. Returns them for its response, and their answer if they give one. A request
-    /// that a policy has denied takes no token of a rate limit.
+    /// that a policy has denied takes no token of a rate limit, and neither does one for which `admit` returns false.
     pub(super) async fn around_routing(
         &mut self,
         request: &mut Request,
         record: &mut Record,
+        admit: &mut dyn FnMut(&Request) -> bool,
     ) -> (Option<Box<ActiveFilters<'_>>>, Option<Response>) {
         let earlier = std::mem::take(&mut self.earlier);
         let mut filters =
@@ -91,7 +92,11 @@ impl<'a> Filtering<'a> {
         }
         let (name, origin) = self.route(&request.head);
         let pending = Pending::new(self.worker, record, std::time::Instant::now());
-        let answer = filters.after_routing(RouteId { name: &name, origin, table: "" }, request, record).await;
+        let route = RouteId { name: &name, origin, table: "" };
+        let mut answer = filters.check(route, request, record).await;
+        if answer.is_none() && admit(request) {
+            answer = filters.apply(route, request, record).await;
+        }
         pending.answered();
         let answer = answer.map(|outcome| {
             record.flag = outcome.flag;

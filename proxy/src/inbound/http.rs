@@ -11,8 +11,9 @@ use std::{
 
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport, Version, headers::CLIENT_CERTIFICATE};
 use isthmus_mesh::{
+    ending::Ending,
     model::filter::Direction,
-    request::{ingress::ForwardedClient, response_flag::ResponseFlag, route::split_authority},
+    request::{admission::Declined, ingress::ForwardedClient, response_flag::ResponseFlag, route::split_authority},
 };
 
 use super::{
@@ -29,8 +30,11 @@ use crate::{
         body::upload::Upload,
         headers::{EXTERNAL_ADDRESS, add_missing_host},
         http_server::{DRAIN_PROPAGATION, Patches, drain_announced, patches_change, serve_http},
-        mesh_headers::{self, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
-        response::{Measurement, OnEnd, Pending, count_request, error_response, record_at_end, refuse_request},
+        mesh_headers::{self, DENIED, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
+        response::{
+            Measurement, OnEnd, Pending, count_request, ending_of, error_response, record_at_end, refuse_request,
+            rejects,
+        },
     },
     routing::forward::{self, OutgoingRequest},
     security::{self, Arrival, Denial, Reason},
@@ -153,29 +157,25 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, is_refused: bool
         Err(denial) => (None, Some(denial)),
     };
     pending.answered();
-    // Only a caller that the policies allow learns the state of the application. A declined request takes no token of a
-    // rate limit, and is recorded by the sidecar that serves it in the end.
-    let admitted = if denial.is_none() {
-        Admitted::new(&caller, &application, &request, offer.and_then(ReceivedOffer::still_open))
-    } else {
-        Ok(Admitted::uncounted())
-    };
-    let admitted = match admitted {
-        Ok(admitted) => admitted,
-        Err(decline) => return decline_response(decline),
-    };
     // The security checks may have changed the headers, for instance by taking a token out.
     record.head = Some(Head::new(&request.head));
     let responding = pin!(async {
-        let delivery = Delivery { caller: &caller, application: &application, version, admitted };
+        let delivery = Delivery { caller: &caller, application: &application, version, offer: offer.as_ref() };
         let mut measurement = Measurement { began, received, exchange: request.exchange.clone() };
-        let Responded { response, translation, on_end } =
-            respond(&worker, delivery, filtering, request, denial, &mut record, &mut measurement).await;
+        let Responded { response, translation, on_end, is_refusal } =
+            match respond(&worker, delivery, filtering, request, denial, &mut record, &mut measurement).await {
+                Ok(responded) => responded,
+                // The request is recorded by the sidecar that serves it in the end.
+                Err(declined) => return decline_response(declined),
+            };
+        let response = record_at_end(&worker, measurement, record, response, None, on_end);
         match translation {
-            None => record_at_end(&worker, measurement, record, response, None, on_end),
-            Some(translation) => {
-                translation.finish(record_at_end(&worker, measurement, record, response, None, on_end))
+            // The first choice has allowed the request, so it is better off there. The refusal stays on record here.
+            _ if is_refusal && offer.as_ref().is_some_and(ReceivedOffer::can_go_back) => {
+                decline_response(Declined::refusal())
             }
+            Some(translation) => translation.finish(response),
+            None => response,
         }
     });
     let mut response = match &permit {
@@ -189,11 +189,12 @@ async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, is_refused: bool
 }
 
 /// From whom a request comes, and how the application gets it.
+#[derive(Clone, Copy)]
 struct Delivery<'a> {
     caller: &'a Caller,
     application: &'a Application,
     version: Version,
-    admitted: Admitted<'a>,
+    offer: Option<&'a ReceivedOffer>,
 }
 
 struct Responded {
@@ -201,9 +202,14 @@ struct Responded {
     /// That of a call in gRPC-Web, which the response has yet to pass.
     translation: Option<Box<Translation>>,
     on_end: OnEnd,
+    /// True if a policy, a script or a rate limit has refused the request.
+    is_refusal: bool,
 }
 
 /// Returns the denial, the answer of a filter or that of the application, as the filters change it.
+///
+/// # Errors
+/// Returns why an offer should go elsewhere.
 async fn respond(
     worker: &Rc<Worker>,
     delivery: Delivery<'_>,
@@ -212,18 +218,34 @@ async fn respond(
     denial: Option<Box<Denial>>,
     record: &mut Record,
     measurement: &mut Measurement,
-) -> Responded {
-    let Delivery { caller, application, version, .. } = delivery;
-    let (filters, mut answer) = match &mut filtering {
-        Some(filtering) => Box::pin(filtering.around_routing(&mut request, record)).await,
-        None => (None, None),
+) -> Result<Responded, Declined> {
+    let Delivery { caller, application, version, offer } = delivery;
+    // Only a caller that all checks allow learns the state of the application, so a denial here is final.
+    let mut admitted = Ok(Admitted::uncounted());
+    let mut admit = |request: &Request| {
+        if denial.is_none() {
+            admitted = Admitted::new(caller, application, request, offer);
+        }
+        admitted.is_ok()
     };
+    let (filters, mut answer) = match &mut filtering {
+        Some(filtering) => Box::pin(filtering.around_routing(&mut request, record, &mut admit)).await,
+        None => {
+            admit(&request);
+            (None, None)
+        }
+    };
+    let admitted = admitted?;
     if let Some(denial) = denial {
         record.flag = denial.flag;
         record.upstream = Arc::clone(&worker.shared.no_upstream);
         answer = Some(without_sidecar_headers(denial.response));
     }
     let is_answered = answer.is_some();
+    let is_denial = answer.as_ref().is_some_and(rejects);
+    let is_refusal = answer
+        .as_ref()
+        .is_some_and(|answer| is_denial || !answer.status.is_success() || ending_of(answer) != Ending::Success);
     let translates_grpc_web =
         application.translates_grpc_web || filters.as_ref().is_some_and(|filters| filters.translates_grpc_web());
     let translation = if translates_grpc_web && !is_answered {
@@ -234,10 +256,10 @@ async fn respond(
     let version = if translation.is_some() { Version::Http2 } else { version };
     let (mut response, on_end) = match answer {
         Some(answer) => {
-            delivery.admitted.withdraw();
+            admitted.withdraw();
             (answer, OnEnd::default())
         }
-        None => send(worker, Delivery { version, ..delivery }, request, record, measurement.began).await,
+        None => send(worker, Delivery { version, ..delivery }, admitted, request, record, measurement.began).await,
     };
     if let Some(translation) = &translation {
         translation.refuse_if_invalid(&mut response, record);
@@ -248,7 +270,10 @@ async fn respond(
         let is_local = is_answered || record.flag.is_some();
         Box::pin(filters.on_response(&mut response, is_local, record, measurement.began)).await;
     }
-    Responded { response, translation, on_end }
+    if is_denial && caller.peer.knows_offers && rejects(&response) {
+        response.headers.append(DENIED, b"1");
+    }
+    Ok(Responded { response, translation, on_end, is_refusal })
 }
 
 /// Removes what neither an application nor an authorizer may tell the client's sidecar.
@@ -261,14 +286,16 @@ fn without_sidecar_headers(mut response: Response) -> Response {
 async fn send(
     worker: &Rc<Worker>,
     delivery: Delivery<'_>,
+    admitted: Admitted<'_>,
     mut request: Request,
     record: &mut Record,
     began: Instant,
 ) -> (Response, OnEnd) {
-    let upload = if delivery.admitted.is_upload() { Upload::of_request(&mut request) } else { None };
+    let upload = if admitted.is_upload() { Upload::of_request(&mut request) } else { None };
     let request = OutgoingRequest::from(request);
     // If the caller leaves, `admitted` has to be dropped before `request`, so that it sees where the upload stood.
-    let Delivery { caller, application, version, mut admitted } = delivery;
+    let mut admitted = admitted;
+    let Delivery { caller, application, version, .. } = delivery;
     admitted.follow(upload);
     let mut pending = Pending::new(worker, record, began).with_timeouts_of(&request.exchange);
     let mut sending = pin!(forward::send_plain(worker, application.dial, &request, version));

@@ -10,7 +10,7 @@ use isthmus_http::{
     Body, Exchange, Request,
     body::{Frame, Polled, Stream},
 };
-use isthmus_mesh::request::offer::Offer;
+use isthmus_mesh::request::{offer::Offer, remarks::Remarks};
 
 use super::Caller;
 use crate::protocol::{
@@ -20,7 +20,8 @@ use crate::protocol::{
 
 /// An offer on its way through the security checks, which may read its body.
 pub(super) struct ReceivedOffer {
-    offer: Offer,
+    pub(super) offer: Offer,
+    pub(super) remarks: Remarks,
     /// `None`: the body is too short for a receipt.
     has_receipt: Option<Rc<Cell<bool>>>,
 }
@@ -28,7 +29,9 @@ pub(super) struct ReceivedOffer {
 impl ReceivedOffer {
     /// Removes the mark of an offer. It counts only from a proxy that will understand a decline.
     pub(super) fn take(request: &mut Request, caller: &Caller) -> Option<Self> {
-        let offer = Offer::parse(request.head.headers.value_of(OFFER)?);
+        let text = request.head.headers.value_of(OFFER)?;
+        let offer = Offer::parse(text);
+        let remarks = Remarks::parse(text);
         Rc::make_mut(&mut request.head).headers.remove(OFFER);
         if !caller.peer.knows_offers {
             return None;
@@ -39,12 +42,17 @@ impl ReceivedOffer {
             let body = std::mem::replace(&mut request.body, Body::empty());
             request.body = body.map_stream(|stream| Box::new(OfferedBody { stream, bytes: 0, exchange, has_receipt }));
         }
-        Some(Self { offer, has_receipt })
+        Some(Self { offer, remarks, has_receipt })
     }
 
-    /// Returns the offer, unless the client has been told that it may drop the body.
-    pub(super) fn still_open(self) -> Option<Offer> {
-        self.has_receipt.is_none_or(|has_receipt| !has_receipt.get()).then_some(self.offer)
+    /// Returns false once the client has been told that it may drop the body.
+    pub(super) fn is_open(&self) -> bool {
+        self.has_receipt.as_ref().is_none_or(|has_receipt| !has_receipt.get())
+    }
+
+    /// Returns true if the first choice of the request has allowed it, and the request can still go back there.
+    pub(super) fn can_go_back(&self) -> bool {
+        self.offer.first_choice.is_some() && self.is_open()
     }
 }
 

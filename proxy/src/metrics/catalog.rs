@@ -24,8 +24,8 @@ metric_catalog! {
     AUTHORIZATION: IntCounterVec = "isthmus_proxy_authorization_total" { action, result, policy, dry_run };
     /// Refused connections at the port `inbound`, `outbound` or `ingress`.
     REFUSED: IntCounterVec = "isthmus_proxy_refused_total" { port, reason };
-    /// Open requests and connections that a change has ended: `policy`, `plaintext`, `untrusted`, `without_tls`,
-    /// `not_active` or `not_offered`.
+    /// Open requests and connections that the mesh has ended: inbound ones for `policy`, `plaintext`, `untrusted`,
+    /// `without_tls`, `not_active` or `not_offered`, and outbound ones for `ruled_out`, `moved` or `lost`.
     TERMINATED: IntCounterVec = "isthmus_proxy_terminated_total" { reason };
     /// Fetches of JWT keys: `success` or `failure`.
     JWKS_FETCHES: IntCounterVec = "isthmus_proxy_jwks_fetches_total" { result };

@@ -60,7 +60,12 @@ pub(crate) async fn proxy(
         Ok(PodPort { state, port: service_port }) => {
             let connection =
                 ServiceConnection::open(worker, Called { state: &state, scope }, service_port, downstream).await;
-            worker.shared.pod_health.record_connection(service, pod, port, connection.failure().is_some(), now());
+            let has_failed = connection.failure().is_some();
+            if let Some(id) = state.pinned.as_ref().filter(|_| has_failed) {
+                let is_local = pod.cluster == worker.shared.config.common.cluster;
+                state.health_of(&pod.cluster, id, is_local).note_failed_connection(port);
+            }
+            worker.shared.pod_health.record_connection(service, pod, port, has_failed, now());
             connection
         }
         Err(reason) => {

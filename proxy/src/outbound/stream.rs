@@ -34,7 +34,7 @@ use crate::{
     snapshot::ServiceState,
     telemetry::{Record, Reporter, details::Downstream},
     upstream::cluster::Call,
-    worker::{Worker, open_connections::Placement},
+    worker::{Worker, connections::Waiter, routed::Placement},
 };
 
 /// A connection to a service, or the reason why there is none.
@@ -166,7 +166,8 @@ impl ServiceConnection {
         record.details.upstream.clone_from(&peer.upstream);
         let set_labels = |record: &mut Record| record.destination = peer.labels();
         let on_bytes = |is_from_client| open.iter().for_each(|open| open.touch(is_from_client));
-        let closed = poll_fn(|context| open.as_ref().map_or(Poll::Pending, |open| open.poll_closed(context)));
+        let closed =
+            poll_fn(|context| open.as_ref().map_or(Poll::Pending, |open| open.poll_closed(Waiter::Owner, context)));
         tokio::select! {
             biased;
             _ = end => {
@@ -180,7 +181,8 @@ impl ServiceConnection {
             reason = closed => {
                 client.reset();
                 stream.reset();
-                record.details.failure = Some(reason.into());
+                record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
+                record.details.failure = Some(reason.details().into());
             }
             is_complete = copy_and_record(worker, &mut record, &peer, set_labels, on_bytes, client, &mut stream) => {
                 record.flag = (!is_complete).then_some(ResponseFlag::UpstreamConnectionTermination);
@@ -280,15 +282,17 @@ where
     let mut call = Call::connection(worker.number);
     call.cluster = local.map(Arc::as_ref);
     call.set_failed(opened.is_err());
+    call.is_denied = opened.as_ref().is_ok_and(|opened| opened.peer.has_denied);
     drop(call);
-    if opened.is_err() {
+    if let Some(health) = state.endpoint_stats.get(target.endpoint).filter(|_| opened.is_err()) {
+        health.note_failed_connection(target.address.port());
         worker.shared.pod_health.record_failure_at(target.address, now());
     }
     let placement = Placement { is_to_pod: true, ..service.placement(&worker.shared.config.common.cluster) };
     let opened = opened
         .and_then(OpenedStream::unless_denied)
         .map(|opened| OpenedStream {
-            open: Some(worker.open_connections.register(placement, Arc::clone(&opened.stats))),
+            open: Some(worker.connections.register_routed(placement, Arc::clone(&opened.stats))),
             ..opened
         })
         .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));

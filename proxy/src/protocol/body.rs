@@ -6,6 +6,7 @@ pub(crate) mod deadline;
 pub(crate) mod grpc;
 pub(crate) mod held;
 pub(crate) mod messages;
+pub(crate) mod on_end;
 pub(crate) mod replay;
 #[cfg(test)]
 pub(crate) mod scripted;
@@ -20,14 +21,18 @@ use std::{
 };
 
 use isthmus_http::{
-    Body, Headers,
+    Body, Exchange, Headers,
     body::{Frame, Length, Polled, Stream},
 };
 
-use self::messages::Messages;
-use crate::telemetry::{Counter, GrpcStatus};
+use self::{messages::Messages, on_end::OnEnd};
+use crate::{
+    telemetry::{Counter, GrpcStatus},
+    worker::close_reason::CloseReason,
+};
 
 /// What passed of a body.
+#[derive(Default)]
 pub(crate) struct BodyStats {
     pub(crate) bytes: u64,
     /// True if the body ended without an error.
@@ -36,34 +41,35 @@ pub(crate) struct BodyStats {
     pub(crate) is_broken: bool,
     /// True if its source failed or was reset, and the client had not caused that.
     pub(crate) is_cut_off: bool,
+    /// Set if this proxy has broken it on purpose.
+    pub(crate) close_reason: Option<CloseReason>,
     /// `grpc-status` from the trailers.
     pub(crate) grpc_status: Option<GrpcStatus>,
     pub(crate) trailers: Option<Box<Headers>>,
+    pub(crate) on_end: OnEnd,
 }
 
 /// A counted body with a callback at its end.
 pub(crate) struct Watched<F: FnOnce(BodyStats)> {
     stream: Box<dyn Stream>,
-    bytes: u64,
-    trailers: Option<Box<Headers>>,
-    is_broken: bool,
-    is_cut_off: bool,
+    exchange: Exchange,
+    stats: BodyStats,
     /// Called once.
-    on_end: Option<F>,
+    record: Option<F>,
 }
 
 impl<F: FnOnce(BodyStats)> Watched<F> {
-    pub(crate) fn new(stream: Box<dyn Stream>, on_end: F) -> Self {
-        Self { stream, bytes: 0, trailers: None, is_broken: false, is_cut_off: false, on_end: Some(on_end) }
+    pub(crate) fn new(stream: Box<dyn Stream>, exchange: Exchange, on_end: OnEnd, record: F) -> Self {
+        Self { stream, exchange, stats: BodyStats { on_end, ..BodyStats::default() }, record: Some(record) }
     }
 
     fn finish(&mut self, is_complete: bool) {
-        if let Some(on_end) = self.on_end.take() {
-            let with_status = self.trailers.as_ref().filter(|trailers| trailers.contains("grpc-status"));
-            let grpc_status = with_status.map(|trailers| GrpcStatus::parse(trailers.text_of("grpc-status")));
-            let trailers = self.trailers.take();
-            let Self { bytes, is_broken, is_cut_off, .. } = *self;
-            on_end(BodyStats { bytes, is_complete, is_broken, is_cut_off, grpc_status, trailers });
+        if let Some(record) = self.record.take() {
+            let mut stats = std::mem::take(&mut self.stats);
+            let with_status = stats.trailers.as_ref().filter(|trailers| trailers.contains("grpc-status"));
+            stats.grpc_status = with_status.map(|trailers| GrpcStatus::parse(trailers.text_of("grpc-status")));
+            stats.is_complete = is_complete;
+            record(stats);
         }
     }
 }
@@ -71,23 +77,28 @@ impl<F: FnOnce(BodyStats)> Watched<F> {
 impl<F: FnOnce(BodyStats)> Stream for Watched<F> {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
         let polled = self.stream.poll_frame(context);
+        let stats = &mut self.stats;
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
                 match frame {
-                    Frame::Data(data) => self.bytes += data.len() as u64,
-                    Frame::Trailers(trailers) => self.trailers = Some(Box::new(trailers.clone())),
+                    Frame::Data(data) => stats.bytes += data.len() as u64,
+                    Frame::Trailers(trailers) => stats.trailers = Some(Box::new(trailers.clone())),
                 }
+                stats.on_end.receive(stats.bytes);
                 if self.stream.is_ended() {
                     self.finish(true);
                 }
             }
             Poll::Ready(Some(Err(error))) => {
-                self.is_broken = !error.is_reset();
-                self.is_cut_off = !error.is_caused_by_client();
+                stats.is_broken = !error.is_reset();
+                stats.is_cut_off = !error.is_caused_by_client();
+                stats.close_reason = CloseReason::of_body_error(&error.to_string()).filter(|_| !stats.is_cut_off);
                 self.finish(false);
             }
             Poll::Ready(None) => self.finish(true),
-            Poll::Pending => {}
+            // The body goes on, because the close of an HTTP/1.1 client may have been a half-close.
+            Poll::Pending if self.exchange.has_given_up() => stats.on_end.abandon(),
+            Poll::Pending => stats.on_end.wait(),
         }
         polled
     }

@@ -15,13 +15,15 @@ pub(crate) const NEW_CONNECTION: &str = "x-isthmus-new-connection";
 pub(crate) const NOT_OFFERED: &str = "x-isthmus-not-offered";
 /// Of the response to an offer that was not delivered: a [`Decline`](isthmus_mesh::request::offer::Decline).
 pub(crate) const DECLINED: &str = "x-isthmus-declined";
+/// Of the response by which the server's sidecar denies a request, so that the client's sidecar counts it as a denial.
+pub(crate) const DENIED: &str = "x-isthmus-denied";
 /// Of an application's error: one of the application's own requests has failed meanwhile, in spite of retries.
 pub(crate) const RETRIED: &str = "x-isthmus-retried";
 
 /// The beginning of all their names.
 pub(crate) const PREFIX: &str = "x-isthmus-";
 const OF_REQUESTS: [&str; 2] = [ORIGINAL_PROTOCOL, OFFER];
-const OF_RESPONSES: [&str; 6] = [RESPONSE_FLAGS, ERROR_DETAIL, NEW_CONNECTION, NOT_OFFERED, DECLINED, RETRIED];
+const OF_RESPONSES: [&str; 7] = [RESPONSE_FLAGS, ERROR_DETAIL, NEW_CONNECTION, NOT_OFFERED, DECLINED, DENIED, RETRIED];
 
 /// Returns true if only a proxy may set this header of a request.
 pub(crate) fn is_of_request(name: &[u8]) -> bool {

@@ -9,9 +9,13 @@ use std::{
 };
 
 use isthmus_http::{Body, Exchange, Refusal, Response, StatusCode, body::Length};
-use isthmus_mesh::{ending::Ending, request::response_flag::ResponseFlag};
+use isthmus_mesh::{
+    ending::{Ending, is_rejection},
+    request::response_flag::ResponseFlag,
+};
 use isthmus_wire::tunnel::Metadata;
 
+pub(crate) use super::body::on_end::OnEnd;
 use crate::{
     clock::Expiry,
     protocol::{
@@ -31,31 +35,14 @@ use crate::{
 /// Counts something, such as an open request, until it is dropped.
 pub(crate) type Guard = Option<Box<dyn Any>>;
 
-/// Learns how a response that began well has ended. If it is dropped before, as when the client leaves, that is a success.
-#[derive(Default)]
-pub(crate) struct OnEnd(Option<Box<dyn FnOnce(Ending)>>);
-
-impl OnEnd {
-    pub(crate) fn new(on_end: impl FnOnce(Ending) + 'static) -> Self {
-        Self(Some(Box::new(on_end)))
-    }
-
-    fn call(&mut self, ending: Ending) {
-        if let Some(on_end) = self.0.take() {
-            on_end(ending);
-        }
-    }
-}
-
-impl Drop for OnEnd {
-    fn drop(&mut self) {
-        self.call(Ending::Success);
-    }
-}
-
 /// Returns what the head of a response says about its request.
 pub(crate) fn ending_of(response: &Response) -> Ending {
     Ending::of_response(response.status.as_u16(), grpc_status_of(response))
+}
+
+/// Returns true if the head of a response rejects its request.
+pub(crate) fn rejects(response: &Response) -> bool {
+    is_rejection(response.status.as_u16(), grpc_status_of(response))
 }
 
 /// Returns the gRPC status in the head of a response.
@@ -195,6 +182,8 @@ pub(crate) fn record_at_end(
         response = count_messages(worker, &record, received.as_deref(), response);
     }
     if !response.body.is_stream() {
+        // A filter may have read the whole body.
+        on_end.end(Ending::Success, false);
         record.sent = if let Length::Exact(length) = response.body.length() { length } else { 0 };
         record_request_body(&mut record, received.as_deref(), began);
         worker.telemetry.borrow_mut().record_request(&record);
@@ -205,6 +194,7 @@ pub(crate) fn record_at_end(
     let has_status =
         record.protocol == "grpc" && response.body.length() == Length::Unknown && is_grpc(&response.headers);
     let is_last_hop = record.reporter == Reporter::Source;
+    let watched_exchange = exchange.clone();
     let record_end = move |mut stats: BodyStats| {
         if has_status && stats.is_broken {
             stats.grpc_status = Some(GrpcStatus::parse(grpc::status_of_break(record.details.expiry.get())));
@@ -215,12 +205,14 @@ pub(crate) fn record_at_end(
         let has_expired = !stats.is_complete && record.details.expiry.get().is_some_and(Expiry::is_set);
         // A changed policy ends a call on purpose.
         let is_cut_off = stats.is_cut_off && record.details.denial().is_none();
-        on_end.call(match &stats.grpc_status {
-            _ if has_expired => Ending::Unanswered,
-            _ if is_cut_off => Ending::Error,
-            Some(status) if stats.is_complete => Ending::of_response(200, status.as_str().parse().ok()),
-            _ => Ending::Success,
-        });
+        let grpc_status = stats.grpc_status.as_ref().and_then(|status| status.as_str().parse().ok());
+        if has_expired {
+            stats.on_end.end(Ending::Unanswered, false);
+        } else if is_cut_off {
+            stats.on_end.end(Ending::Error, false);
+        } else if stats.is_complete {
+            stats.on_end.end(Ending::of_response(200, grpc_status), is_rejection(200, grpc_status));
+        }
         if let Some(status) = stats.grpc_status.filter(|_| record.protocol == "grpc") {
             record.grpc_status = status;
         }
@@ -229,6 +221,9 @@ pub(crate) fn record_at_end(
             record.flag = Some(ResponseFlag::UpstreamRequestTimeout);
         } else if is_cut_off {
             record.flag = Some(flag_of_cut(stats.is_broken, record.protocol));
+        } else if let Some(reason) = stats.close_reason {
+            record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
+            record.details.failure = Some(reason.details().into());
         } else if !stats.is_complete || exchange.has_given_up() {
             // The first write to a closed connection succeeds, so a body can be complete although nobody has read its end.
             record_cancellation(&mut record);
@@ -236,7 +231,7 @@ pub(crate) fn record_at_end(
         worker.telemetry.borrow_mut().record_request(&record);
         drop(guard);
     };
-    let body = response.body.map_stream(|stream| Box::new(Watched::new(stream, record_end)));
+    let body = response.body.map_stream(|stream| Box::new(Watched::new(stream, watched_exchange, on_end, record_end)));
     let body = if has_status { grpc::end_with_status(body, expiry, is_last_hop) } else { body };
     Response { body, ..response }
 }

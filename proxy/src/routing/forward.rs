@@ -7,7 +7,7 @@
 //! | `attempts`, `retry_state` | the loop over priorities and endpoints with its hedges, and its retry rules |
 //! | `offers` | which requests an endpoint may decline, and what they tell the next one |
 //! | `tally` | how the request counts for balancing, failover and the dashboard |
-//! | `order` | the next priority, and when a silent cluster is left or waited for |
+//! | `order`, `restrictions` | the one walk through the priorities: silent clusters, rate limits, pins and begun calls |
 //! | `candidates`, `affinity`, `outliers` | the endpoint of an attempt: by algorithm or hash, without ejected ones |
 //! | `connect`, `acquire` | the connection to a local endpoint, and to a remote one |
 //! | `local`, `remote` | one attempt at a local endpoint, or at a remote one through the gateways |
@@ -15,7 +15,7 @@
 //! | `istio` | the connection to a pod or a waypoint of Istio's |
 //! | `plain` | sending without mTLS, to the application and to hosts outside the mesh |
 //! | `workload` | the connection to an address, with mTLS if a pod with a sidecar has it |
-//! | `tcp` | the same loop for a TCP stream |
+//! | `tcp` | the attempts of a TCP stream |
 //! | `switchover` | holds both while a single-active service changes its cluster |
 //! | `stream_opener` | opens inner connections through a local gateway |
 //! | `prewarm`, `wait_for_path` | a connection to the fallback cluster; a short wait if no cluster can be reached |
@@ -44,6 +44,7 @@ mod plain;
 mod prewarm;
 mod refusal;
 mod remote;
+mod restrictions;
 mod retry_state;
 mod stream_opener;
 pub(crate) mod switchover;
@@ -69,6 +70,7 @@ pub(crate) use self::{
     outcome::Outcome,
     plain::send_plain,
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},
+    restrictions::Restrictions,
     stream_opener::{MIN_ANSWER_TIMEOUT, StreamOpener},
     target::Target,
     workload::{connect_by_address, istio_hop_to},

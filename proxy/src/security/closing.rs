@@ -9,11 +9,10 @@ use isthmus_mesh::{name::ServiceName, single_active::Access};
 use tokio::time::Instant;
 
 use super::{
-    denial::Reason,
     fence,
     open_calls::{OpenCall, Subject, open_calls},
 };
-use crate::worker::Worker;
+use crate::worker::{Worker, close_reason::CloseReason};
 
 /// How long an idle HTTP connection stays. Within this time, the sidecars of other clusters learn of the switchover.
 const IDLE_GRACE: Duration = Duration::from_secs(1);
@@ -46,7 +45,7 @@ fn close_calls(worker: &Worker, earlier: &BTreeMap<ServiceName, Instant>) -> BTr
         let since = |service: ServiceName| (earlier.get(&service).copied().unwrap_or(now), service);
         match planned_service(worker, &call).map(since) {
             Some((since, service)) if now < since + grace => drop(closing_since.insert(service, since)),
-            _ => call.terminate(worker, Reason::NotActive.label(), Reason::NotActive.details()),
+            _ => call.terminate(CloseReason::NotActive),
         }
     }
     closing_since

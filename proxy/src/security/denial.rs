@@ -3,7 +3,7 @@
 use isthmus_http::{RequestHead, Response};
 use isthmus_mesh::request::response_flag::ResponseFlag;
 
-use crate::protocol::local_reply::local_reply;
+use crate::{protocol::local_reply::local_reply, worker::close_reason::CloseReason};
 
 /// Envoy's text. It does not tell the client which policy has decided.
 pub(super) const ACCESS_DENIED: &[u8] = b"RBAC: access denied";
@@ -50,26 +50,26 @@ pub(crate) enum Reason {
     NotActive,
 }
 
+impl From<Reason> for CloseReason {
+    fn from(reason: Reason) -> Self {
+        match reason {
+            Reason::NotReady => Self::NotReady,
+            Reason::Plaintext => Self::Plaintext,
+            Reason::Untrusted => Self::Untrusted,
+            Reason::WithoutTls => Self::WithoutTls,
+            Reason::NotActive => Self::NotActive,
+        }
+    }
+}
+
 impl Reason {
     /// Returns the label `reason` in metrics.
     pub(crate) fn label(self) -> &'static str {
-        match self {
-            Self::NotReady => "not_ready",
-            Self::Plaintext => "plaintext",
-            Self::Untrusted => "untrusted",
-            Self::WithoutTls => "without_tls",
-            Self::NotActive => "not_active",
-        }
+        CloseReason::from(self).label()
     }
 
     /// Returns the details in the access log.
     pub(crate) fn details(self) -> &'static str {
-        match self {
-            Self::NotReady => "policies_not_known_yet",
-            Self::Plaintext => "peer_authentication_requires_mtls",
-            Self::Untrusted => "peer_certificate_not_trusted",
-            Self::WithoutTls => "sidecar_listener_requires_tls",
-            Self::NotActive => "cluster_not_active",
-        }
+        CloseReason::from(self).details()
     }
 }

@@ -1,13 +1,11 @@
 //! The open requests and connections of a worker, which are checked again whenever policies or trust change.
 //!
-//! One task of each worker waits for changes. So an open call costs an entry in a map of its thread, and no lock.
+//! One task of each worker waits for changes, so an open call costs only its entry in the worker's registry.
 
 use std::{
-    cell::{Cell, RefCell},
-    collections::BTreeMap,
+    cell::RefCell,
     rc::{Rc, Weak},
     sync::Arc,
-    task::{Context, Waker},
     time::Duration,
 };
 
@@ -20,19 +18,11 @@ use super::{
 use crate::{
     protocol::response::unknown_peer,
     telemetry::{Record, Reporter, decisions::Decisions, head::Head},
-    worker::Worker,
+    worker::{Worker, close_reason::CloseReason, connections::Connection},
 };
 
 /// Time in which calls from another cluster may finish after their service has ceased to be exported there.
 const EXPORT_GRACE: Duration = Duration::from_millis(750);
-
-thread_local! {
-    static OPEN: RefCell<BTreeMap<CallId, Weak<OpenCall>>> = const { RefCell::new(BTreeMap::new()) };
-    static NEXT_NUMBER: Cell<u64> = const { Cell::new(0) };
-}
-
-/// The workload of a call, and a number. A thread of a node proxy has the calls of many pods, each under its own policies.
-type CallId = (u64, u64);
 
 /// What was admitted.
 pub(super) enum Subject {
@@ -43,59 +33,25 @@ pub(super) enum Subject {
     Tcp,
 }
 
-/// Who waits for the end of a call. The body of a request may be sent by a task of its own.
-#[derive(Clone, Copy)]
-pub(super) enum Waiter {
-    Server,
-    Upload,
-}
-
-/// An admitted call.
-pub(super) struct OpenCall {
-    id: CallId,
+/// The state of an admitted call.
+pub(super) struct Admitted {
     pub(super) arrival: Arrival,
     pub(super) subject: Subject,
     pub(super) passed: RefCell<Passed>,
-    decisions: Rc<Decisions>,
-    server: RefCell<Waker>,
-    upload: RefCell<Waker>,
+    pub(super) decisions: Rc<Decisions>,
 }
 
+pub(super) type OpenCall = Connection<Admitted>;
+
 impl OpenCall {
-    pub(super) fn register(
-        worker: &Worker,
-        arrival: Arrival,
-        subject: Subject,
-        passed: Passed,
-        decisions: Rc<Decisions>,
-    ) -> Rc<Self> {
-        let id = (worker.shared.id, NEXT_NUMBER.replace(NEXT_NUMBER.get() + 1));
-        let [server, upload] = [(); 2].map(|()| RefCell::new(Waker::noop().clone()));
-        let call = Rc::new(Self { id, arrival, subject, passed: RefCell::new(passed), decisions, server, upload });
-        OPEN.with_borrow_mut(|open| open.insert(id, Rc::downgrade(&call)));
-        call
-    }
-
-    pub(super) fn is_terminated(&self) -> bool {
-        self.decisions.denial.get().is_some()
-    }
-
-    /// Wakes the task when the call is terminated.
-    pub(super) fn wake_on_termination(&self, waiter: Waiter, context: &Context<'_>) {
-        match waiter {
-            Waiter::Server => self.server.borrow_mut().clone_from(context.waker()),
-            Waiter::Upload => self.upload.borrow_mut().clone_from(context.waker()),
-        }
-    }
-
     /// Terminates the call if it would not be admitted now.
     pub(super) fn review(self: &Rc<Self>, worker: &Rc<Worker>) {
         let policies = match self.arrival.check_peer(worker) {
             Ok(policies) => policies,
-            Err(reason) => return self.terminate(worker, reason.label(), reason.details()),
+            Err(reason) => return self.terminate(reason.into()),
         };
         let mut passed = self.passed.borrow_mut();
-        if Arc::ptr_eq(&policies, &passed.policies) || self.is_terminated() {
+        if Arc::ptr_eq(&policies, &passed.policies) || self.is_closed() {
             return;
         }
         if policies.passes_all() {
@@ -122,23 +78,19 @@ impl OpenCall {
         };
         match checked {
             Ok(()) => drop(self.passed.replace(passed)),
-            Err(details) => self.terminate(&worker, "policy", &details),
+            Err(details) => self.terminate_with(CloseReason::Policy, &details),
         }
     }
 
-    pub(super) fn terminate(&self, worker: &Worker, reason: &str, details: &str) {
-        if self.decisions.denial.set(details.into()).is_ok() {
+    pub(super) fn terminate(&self, reason: CloseReason) {
+        self.terminate_with(reason, reason.details());
+    }
+
+    fn terminate_with(&self, reason: CloseReason, details: &str) {
+        if self.close(None, reason) {
+            let _ = self.decisions.denial.set(details.into());
             tracing::debug!(client = %self.arrival.client, details, "an open call is terminated");
-            worker.telemetry.borrow().metrics.terminated.with_label_values(&[reason]).inc();
-            self.server.borrow().wake_by_ref();
-            self.upload.borrow().wake_by_ref();
         }
-    }
-}
-
-impl Drop for OpenCall {
-    fn drop(&mut self) {
-        let _ = OPEN.try_with(|open| open.borrow_mut().remove(&self.id));
     }
 }
 
@@ -188,12 +140,11 @@ async fn follow_exports(worker: Rc<Worker>) {
             tokio::time::sleep(EXPORT_GRACE).await;
         }
         for call in lacking.iter().filter_map(Weak::upgrade).filter(lacks_export) {
-            call.terminate(&worker, "not_offered", "service_not_exported");
+            call.terminate(CloseReason::NotOffered);
         }
     }
 }
 
 pub(super) fn open_calls(worker: &Worker) -> impl Iterator<Item = Rc<OpenCall>> + use<> {
-    let own = (worker.shared.id, 0)..=(worker.shared.id, u64::MAX);
-    OPEN.with_borrow(|open| open.range(own).filter_map(|(_, call)| call.upgrade()).collect::<Vec<_>>()).into_iter()
+    worker.connections.all::<Admitted>().into_iter()
 }

@@ -20,12 +20,12 @@ use super::{
     denial::{ACCESS_DENIED, Denial, forbidden},
     ext_authz::ResponseHeaders,
     extensions::retarget,
-    open_calls::{OpenCall, Subject, Waiter},
+    open_calls::{Admitted, OpenCall, Subject},
     trailers,
 };
 use crate::{
     telemetry::{Record, decisions::Decisions, head::is_grpc},
-    worker::Worker,
+    worker::{Worker, connections::Waiter},
 };
 
 /// The right of a call to go on.
@@ -42,9 +42,9 @@ impl Permit {
         mut passed: Passed,
         decisions: Rc<Decisions>,
     ) -> Self {
-        let (response_headers, may_have_waited) =
-            (std::mem::take(&mut passed.response_headers), !passed.policies.passes_all());
-        let call = OpenCall::register(worker, arrival, subject, passed, decisions);
+        let response_headers = std::mem::take(&mut passed.response_headers);
+        let may_have_waited = !passed.policies.passes_all();
+        let call = worker.connections.register(Admitted { arrival, subject, passed: passed.into(), decisions });
         // A review while it waited for keys or for an authorizer has not seen it.
         if may_have_waited {
             call.review(worker);
@@ -98,10 +98,9 @@ impl Permit {
     /// Runs `work`. `None`: the call was terminated first.
     pub(crate) async fn unless_terminated<F: Future>(&self, mut work: Pin<&mut F>) -> Option<F::Output> {
         poll_fn(|context| {
-            if self.call.is_terminated() {
+            if self.call.poll_closed(Waiter::Owner, context).is_ready() {
                 return Poll::Ready(None);
             }
-            self.call.wake_on_termination(Waiter::Server, context);
             work.as_mut().poll(context).map(Some)
         })
         .await
@@ -122,7 +121,7 @@ impl Permit {
         };
         self.response_headers.iter().for_each(|changes| changes.apply(&mut response.headers));
         let has_status = response.body.length() == Length::Unknown && is_grpc(&response.headers);
-        Response { body: self.guard(response.body, Waiter::Server, has_status), ..response }
+        Response { body: self.guard(response.body, Waiter::Owner, has_status), ..response }
     }
 
     /// Lets the body of the request fail when the call is terminated.
@@ -149,8 +148,7 @@ struct Guarded {
 
 impl Stream for Guarded {
     fn poll_frame(&mut self, context: &mut Context<'_>) -> Polled {
-        if !self.call.is_terminated() {
-            self.call.wake_on_termination(self.waiter, context);
+        if self.call.poll_closed(self.waiter, context).is_pending() {
             let mut polled = self.stream.poll_frame(context);
             if let (Poll::Ready(Some(Ok(Frame::Trailers(fields)))), Waiter::Upload) = (&mut polled, self.waiter) {
                 trailers::remove_unchecked(fields, &self.call.arrival, &self.call.passed.borrow());

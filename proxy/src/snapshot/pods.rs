@@ -9,7 +9,7 @@ use std::{
 use isthmus_mesh::{
     mcs::{PodName, PortProtocol},
     model::{Endpoints, Failover, FailoverCluster, FailoverTier, Group, Pod, Pods, Service, TrafficPolicy},
-    name::{ClusterName, ServiceName},
+    name::{ClusterName, EndpointId, ServiceName},
     request::{
         priority::{Inputs, PriorityList},
         response_flag::ResponseFlag,
@@ -17,7 +17,7 @@ use isthmus_mesh::{
 };
 
 use super::{Priorities, ServicePriorities, ServiceState, Snapshot, UdpPorts, context::Context, inputs::Kind};
-use crate::upstream::cluster::UpstreamCluster;
+use crate::upstream::{cluster::UpstreamCluster, endpoint_stats::EndpointStats};
 
 /// The pods of a headless import.
 pub(super) struct HeadlessPods {
@@ -110,6 +110,13 @@ impl ServiceState {
     /// Returns the pods of a headless import, once they are fetched.
     pub(crate) fn headless_pods(&self) -> &[Pod] {
         self.pods.as_ref().map(|pods| pods.all.pods.as_slice()).unwrap_or_default()
+    }
+
+    /// Returns the record of a pod, which is that of its endpoint.
+    pub(crate) fn health_of(&self, cluster: &ClusterName, pod: &EndpointId, is_local: bool) -> Arc<EndpointStats> {
+        let mut local = self.endpoints.local.iter().zip(&self.endpoint_stats);
+        let found = is_local.then(|| local.find(|(endpoint, _)| endpoint.id == *pod)).flatten();
+        found.map_or_else(|| self.remote_endpoints.stats_of(cluster, pod.as_str()), |(_, stats)| Arc::clone(stats))
     }
 
     fn of_pod(&self, pod: &Pod, context: &Context) -> Self {

@@ -174,8 +174,13 @@ pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Repo
             failed: stats.failed,
             unanswered: stats.unanswered,
         });
-        let (clusters, services) = (clusters.collect(), service_load_reports(&shared, &metrics));
-        let report = Report { clusters, services, refused: shared.refusals.take(), ..Report::default() };
+        let report = Report {
+            clusters: clusters.collect(),
+            services: service_load_reports(&shared, &metrics),
+            refused: shared.refusals.take(),
+            closed: shared.closed_counts.take(),
+            ..Report::default()
+        };
         skipped += 1;
         if report != Report::default() || skipped >= IDLE_REPORT_EVERY {
             let certificate_expires_ms = to_unix_ms(shared.connector.identity().leaf().not_after);

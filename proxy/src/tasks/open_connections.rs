@@ -12,7 +12,7 @@ use crate::{
     snapshot::Snapshot,
     worker::{
         Shared, Worker,
-        open_connections::{OpenCounts, Placement, Review, Verdict},
+        routed::{OpenCounts, Placement, Review, Verdict},
     },
 };
 
@@ -27,10 +27,12 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn review(worker: Rc<Worker>) {
     let shared = &worker.shared;
     loop {
-        let Review { counts, is_moving } =
-            worker.open_connections.review(now(), |placement, zone| judge(shared, placement, zone));
+        let Review { counts, is_moving, has_connections } =
+            worker.connections.review_routed(now(), |placement, zone| judge(shared, placement, zone));
         shared.open_counts.lock().insert(worker.number, counts);
-        worker.open_connections.until_used().await;
+        if !has_connections {
+            worker.connections.routed.notified().await;
+        }
         sleep(if is_moving { MOVING_INTERVAL } else { INTERVAL }).await;
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     routing::forward::{HopRecorder, Target, confirmation},
     snapshot::{Destination, Snapshot},
     tasks::refusals,
-    upstream::path::PathState,
+    upstream::{endpoint_stats::PortHealth, path::PathState},
     worker::{
         Worker,
         pod_health::{Calls, Findings, MAX_PORTS},
@@ -52,32 +52,47 @@ async fn review(worker: &Rc<Worker>, service: &ServiceName, calls: &Calls) {
     let health = &worker.shared.pod_health;
     let snapshot = worker.shared.snapshot.load_full();
     let state = snapshot.service(service);
-    let pods = state.as_ref().map(|state| state.headless_pods()).unwrap_or_default();
     let ports = &snapshot.tcp_ports_of_pods(service, MAX_PORTS) | &calls.ports;
     let known = health.findings.borrow().get(service).cloned().unwrap_or_default();
-    let mut found = Findings { ports: ports.clone(), ..Findings::default() };
+    let mut watched = vec![];
+    for (state, pod) in state.iter().flat_map(|state| state.headless_pods().iter().map(move |pod| (state, pod))) {
+        let cluster = &pod.name.cluster;
+        let is_lost = !snapshot.is_reachable(pod) && !worker.shared.has_path(cluster);
+        if is_lost || pod.unready || calls.failed.contains(&pod.name) || known.watched.contains(&pod.name) {
+            watched.push((
+                pod,
+                state.health_of(cluster, &pod.id, *cluster == worker.shared.config.common.cluster),
+                is_lost,
+            ));
+        }
+    }
     let mut suspects = vec![];
-    for pod in pods {
-        let is_lost = !snapshot.is_reachable(pod) && !worker.shared.has_path(&pod.name.cluster);
-        for port in &ports {
-            let key = (pod.name.clone(), *port);
-            let has_failed = known.down.contains(&key) || calls.failed.contains(&key);
-            if is_lost {
-                found.down.insert(key);
-            } else if has_failed || pod.unready && !known.listening.contains(&key) {
-                suspects.push(key);
-            } else if pod.unready {
-                found.listening.insert(key);
+    for (pod, record, is_lost) in &watched {
+        for port in ports.iter().copied() {
+            match record.port_health(port) {
+                _ if *is_lost => record.set_port_health(port, Some(PortHealth::Down)),
+                Some(PortHealth::Suspect | PortHealth::Down) => suspects.push((&pod.name, record, port)),
+                None if pod.unready => suspects.push((&pod.name, record, port)),
+                // The pod is probed again when it next becomes unready.
+                Some(PortHealth::Listening) if !pod.unready => record.set_port_health(port, None),
+                Some(PortHealth::Listening) | None => {}
             }
         }
     }
-    let probes = stream::iter(&suspects).map(|(pod, port)| probe(worker, &snapshot, service, pod, *port));
+    let probes = stream::iter(&suspects).map(|(pod, _, port)| probe(worker, &snapshot, service, pod, *port));
     let results: Vec<_> = probes.buffered(MAX_PROBES).collect().await;
-    for (key, is_accepted) in suspects.into_iter().zip(results) {
-        if is_accepted == Some(true) {
-            found.listening.insert(key);
-        } else if is_accepted == Some(false) || known.down.contains(&key) {
-            found.down.insert(key);
+    for ((_, record, port), is_accepted) in suspects.into_iter().zip(results) {
+        let was_down = record.port_health(port).filter(|health| *health == PortHealth::Down);
+        let probed = is_accepted.map(|is_accepted| if is_accepted { PortHealth::Listening } else { PortHealth::Down });
+        record.set_port_health(port, probed.or(was_down));
+    }
+    let mut found = Findings { ports: ports.clone(), ..Findings::default() };
+    for (pod, record, _) in &watched {
+        for (port, health) in ports.iter().filter_map(|port| Some((*port, record.port_health(*port)?))) {
+            found.watched.insert(pod.name.clone());
+            if health == PortHealth::Down {
+                found.down.insert((pod.name.clone(), port));
+            }
         }
     }
     for (pod, port) in found.down.difference(&known.down) {
@@ -134,5 +149,9 @@ async fn is_down_at(worker: &Rc<Worker>, address: SocketAddr) -> bool {
     let hops = HopRecorder::default();
     let target = Target::new(&state, HostScope::Cluster, None, port, &hops);
     let probing = Box::pin(confirmation::probe(worker, &target, Some(index)));
-    !tokio::time::timeout(PROBE_TIMEOUT, probing).await.unwrap_or(false)
+    let is_down = !tokio::time::timeout(PROBE_TIMEOUT, probing).await.unwrap_or(false);
+    if let Some(record) = state.endpoint_stats.get(index) {
+        record.set_port_health(address.port(), is_down.then_some(PortHealth::Down));
+    }
+    is_down
 }

@@ -26,7 +26,7 @@ use isthmus_mesh::{
 use isthmus_wire::feed::{Calls, Declines};
 use parking_lot::Mutex;
 
-pub(crate) use self::call::Call;
+pub(crate) use self::call::{Call, Rejection};
 use self::{call::CallCounters, declines::DeclineCounts};
 use crate::clock::now;
 

@@ -1,7 +1,8 @@
-//! The open requests and the outlier state of single endpoints. All workers share them.
+//! The one record of each endpoint: its open requests, its outlier state, and the ports at which it refuses connections. All
+//! workers share it, whether they call the endpoint by its service, its name or its address.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
@@ -32,6 +33,18 @@ pub(crate) struct EndpointStats {
     outlier: Mutex<outlier::Detector>,
     readiness: Mutex<Readiness>,
     zone: Mutex<Arc<str>>,
+    ports: Mutex<BTreeMap<u16, PortHealth>>,
+}
+
+/// What is known of a port that a client has dialled at the pod itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PortHealth {
+    /// A connection has failed, and no probe has followed yet.
+    Suspect,
+    /// A probe has failed too, or the cluster of the pod is lost.
+    Down,
+    /// It accepts connections, although its pod may be unready.
+    Listening,
 }
 
 /// Since when an endpoint is usable, for its warm-up.
@@ -60,12 +73,12 @@ impl Default for EndpointStats {
 
 impl EndpointStats {
     pub(crate) fn new(upstream: &str) -> Self {
-        let (active_requests, has_failures, outlier) = Default::default();
         Self {
             upstream: upstream.into(),
-            active_requests,
-            has_failures,
-            outlier,
+            active_requests: AtomicU32::new(0),
+            has_failures: AtomicBool::new(false),
+            outlier: Mutex::default(),
+            ports: Mutex::default(),
             readiness: Mutex::new(Readiness::Since(now())),
             zone: Mutex::default(),
         }
@@ -142,6 +155,26 @@ impl EndpointStats {
 }
 
 impl EndpointStats {
+    pub(crate) fn port_health(&self, port: u16) -> Option<PortHealth> {
+        self.ports.lock().get(&port).copied()
+    }
+
+    pub(crate) fn set_port_health(&self, port: u16, health: Option<PortHealth>) {
+        let mut ports = self.ports.lock();
+        match health {
+            Some(health) => ports.insert(port, health),
+            None => ports.remove(&port),
+        };
+    }
+
+    /// Notes that a connection to a port of the pod has failed. A port that is down stays so.
+    pub(crate) fn note_failed_connection(&self, port: u16) {
+        let mut ports = self.ports.lock();
+        if ports.get(&port) != Some(&PortHealth::Down) {
+            ports.insert(port, PortHealth::Suspect);
+        }
+    }
+
     /// Ejects an endpoint with a wrong identity, even if it is the last one. Returns false if it was ejected already.
     pub(crate) fn reject(&self) -> bool {
         let mut detector = self.outlier.lock();
@@ -170,7 +203,7 @@ impl RemoteEndpoints {
     pub(crate) fn stats_of(&self, cluster: &ClusterName, id: &str) -> Arc<EndpointStats> {
         let mut all = self.0.lock();
         let by_id = all.entry(cluster.clone()).or_default();
-        if by_id.len() >= MAX_REMEMBERED {
+        if by_id.len() >= MAX_REMEMBERED && !by_id.contains_key(id) {
             by_id.retain(|_, stats| Arc::strong_count(stats) > 1);
         }
         Arc::clone(by_id.entry(id.to_owned()).or_insert_with(|| Arc::new(EndpointStats::new(id))))

@@ -1,4 +1,5 @@
-//! Which pods are known to be down, among those that the application calls by name or address.
+//! Which pods have to be probed, among those that the application calls by name or address, and which are refused. What is
+//! known of a pod is in the [record of its endpoint](crate::upstream::endpoint_stats).
 //!
 //! A client with a list of hosts tries the next host if a connection is refused, but gives up if it is accepted and then
 //! reset. The kernel accepts before the proxy can try the pod, so the proxy has to know beforehand.
@@ -30,16 +31,16 @@ pub(crate) type PodPorts = BTreeSet<(PodName, u16)>;
 pub(crate) struct Calls {
     last: Duration,
     pub(crate) ports: BTreeSet<u16>,
-    /// The connections that have failed since the last probes.
-    pub(crate) failed: PodPorts,
+    /// The pods to which a connection has failed since the last probes.
+    pub(crate) failed: BTreeSet<PodName>,
 }
 
 /// What the probes of a service have found.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Findings {
     pub(crate) down: PodPorts,
-    /// Ports that accept connections although their pod is unready. They need no further probe.
-    pub(crate) listening: PodPorts,
+    /// The pods whose records say anything about a port.
+    pub(crate) watched: BTreeSet<PodName>,
     /// The ports that count.
     pub(crate) ports: BTreeSet<u16>,
 }
@@ -85,7 +86,7 @@ impl PodHealth {
             if calls.ports.len() < MAX_PORTS {
                 calls.ports.insert(port);
             }
-            if is_news && calls.ports.contains(&port) && calls.failed.insert((pod.clone(), port)) {
+            if is_news && calls.ports.contains(&port) && calls.failed.insert(pod.clone()) {
                 self.urgent.notify_one();
             }
         });
@@ -147,7 +148,8 @@ mod tests {
         let service: ServiceName = "shop/db".parse().unwrap();
         let pod: PodName = "db-0.west".parse().unwrap();
         health.record_connection(&service, &pod, 5432, true, Duration::ZERO);
-        let down = health.take_calls(Duration::ZERO).remove(&service).unwrap().failed;
+        let failed = health.take_calls(Duration::ZERO).remove(&service).unwrap().failed;
+        let down = failed.into_iter().map(|pod| (pod, 5432)).collect();
         assert!(health.take_calls(Duration::ZERO)[&service].failed.is_empty());
         health.findings.send_replace([(service.clone(), Findings { down, ..Findings::default() })].into());
         assert!(health.is_down(&service, &pod, 5432) && !health.is_down(&service, &pod, 8008));

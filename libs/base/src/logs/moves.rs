@@ -79,6 +79,7 @@ pub(super) const MOVES: &[(&str, &str)] = &[
     ("isthmus_proxy::stream", "isthmus_proxy::outbound::stream"),
     ("isthmus_proxy::telemetry::log", "isthmus_proxy::telemetry::access_log"),
     ("isthmus_proxy::udp::flow", "isthmus_proxy::outbound::udp::flow"),
+    ("isthmus_proxy::worker::open_connections", "isthmus_proxy::worker::routed"),
     ("isthmus_proxy::workload_api", "isthmus_proxy::tasks::workload_api"),
     ("isthmus_runtime", "isthmus_base"),
     ("isthmus_runtime::disk::keeper", "isthmus_base::disk::state_file"),

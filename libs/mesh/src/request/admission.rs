@@ -6,14 +6,17 @@
 //!
 //! | module | question |
 //! | --- | --- |
-//! | `queue` | Do more requests wait than the application works on? |
-//! | `failures`, `history` | Do the requests of this caller fail? |
+//! | `queue` | Do more requests wait than the application works on, for the head of their response or for its end? |
+//! | `failures`, `record`, `history` | Do the requests of this caller or this route fail? |
+//! | `rejections` | Does the application reject what the first choice of a spilled request accepts? |
 //!
 //! Time is an argument: the reading of any monotonic clock.
 
 mod failures;
 mod history;
 mod queue;
+mod record;
+mod rejections;
 #[cfg(test)]
 mod tests;
 
@@ -22,10 +25,14 @@ use std::time::Duration;
 use self::{
     failures::Failures,
     queue::{Place, Queues},
+    record::{Finished, Origin},
+    rejections::Rejections,
 };
 use super::{
     offer::{Cause, Decline, Offer, fails_clearly_less},
-    route_latency::{RouteClass, RouteLatencies, Wait},
+    remarks::Remarks,
+    response_body::{BodyEvent, OpenBody, UsualBodies},
+    route_latency::{RouteClass, RouteLatencies, Wait, is_overdue},
 };
 use crate::ending::Ending;
 
@@ -34,7 +41,7 @@ const CLEARLY_SLOWER: f64 = 1.3;
 /// Fewer failures than this percentage are not worth the search for a better cluster.
 const MIN_PERCENT_TO_LEAVE: u8 = 20;
 
-/// The workload that sends a request, such as a hash of its identity.
+/// The workload that sends a request, or the visitor of an ingress, such as a hash of its identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallerId(pub u64);
 
@@ -53,14 +60,71 @@ pub struct Arrival {
     pub offer: Option<Offer>,
 }
 
+impl Arrival {
+    fn origin(&self) -> Origin {
+        Origin { caller: self.caller, route: self.route.map(RouteClass::key).unwrap_or_default() }
+    }
+
+    /// Returns true if its first choice has declined it.
+    #[must_use]
+    pub fn is_spilled(&self) -> bool {
+        self.offer.is_some_and(|offer| offer.first_choice.is_some())
+    }
+}
+
+/// The answer to an offer that is not delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Declined {
+    /// What all releases understand.
+    pub decline: Decline,
+    /// The rest.
+    pub remarks: Remarks,
+}
+
+impl Declined {
+    /// Returns the answer to a spilled request that a policy denies, or that the application would reject.
+    #[must_use]
+    pub fn refusal() -> Self {
+        Self { decline: NO_BETTER, remarks: Remarks { is_refusal: true, ..Remarks::default() } }
+    }
+
+    /// Parses its text. A later release may know other causes, but it has not delivered the request either.
+    #[must_use]
+    pub fn parse(text: &[u8]) -> Self {
+        let remarks = Remarks::parse(text);
+        // An endpoint that refuses has no room for this request, and is no lesser evil.
+        let useless = Decline { cause: Cause::Failing, failure_percent: 100, wait: Duration::ZERO };
+        let decline = str::from_utf8(text).ok().and_then(Decline::parse).filter(|_| !remarks.is_refusal);
+        Self { decline: decline.unwrap_or(useless), remarks }
+    }
+
+    /// Returns its text.
+    #[must_use]
+    pub fn text(&self) -> String {
+        self.remarks.append_to(self.decline.to_string().into()).into_owned()
+    }
+
+    /// Describes the state of the endpoint for people.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        if self.remarks.is_refusal { "it denies or rejects such requests".into() } else { self.decline.describe() }
+    }
+}
+
+const NO_BETTER: Decline = Decline { cause: Cause::NoBetter, failure_percent: 0, wait: Duration::ZERO };
+
 /// A request that was delivered. It is handed back with [`Admission::answered`] or [`Admission::abandoned`].
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket {
-    caller: CallerId,
+    origin: Origin,
     route: Option<RouteClass>,
     is_offer: bool,
     /// The usual latency of its route. `None`: it never counts as a waiting request.
     usual: Option<Duration>,
+    /// What its client expects, if that counts more than the experience of this pod.
+    expected: Option<Duration>,
+    remarks: Remarks,
     began: Duration,
     /// `None`: it does not count as a waiting request.
     place: Option<Place>,
@@ -74,78 +138,128 @@ impl Ticket {
     }
 }
 
+/// A request whose response has begun well, and goes on. It is handed back with [`Admission::observe_body`].
+#[derive(Clone, Copy, Debug)]
+pub struct BodyTicket {
+    ticket: Ticket,
+    body: Option<OpenBody>,
+    place: Option<Place>,
+}
+
 /// The state of one port of an application.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
     routes: RouteLatencies,
+    bodies: UsualBodies,
+    /// The requests that wait for the head of their response, and those that wait for its end.
     queues: Queues,
+    body_queues: Queues,
     failures: Failures,
+    rejections: Rejections,
     /// The usual latency of the last request that had one.
     last_usual: Option<Duration>,
 }
 
 impl Admission {
-    /// Returns why an offer should go elsewhere, or `None` if the request is to be delivered.
+    /// Counts a request that is to be delivered. `remarks` are those of its offer, and `random` is from 0 to 1.
+    ///
+    /// # Errors
+    /// Returns why an offer should go elsewhere.
+    pub fn admit(
+        &mut self,
+        arrival: &Arrival,
+        remarks: Remarks,
+        now: Duration,
+        random: f64,
+    ) -> Result<Ticket, Declined> {
+        let arrival = Arrival { route: arrival.route.map(|route| self.routes.classify(route)), ..*arrival };
+        let route = arrival.origin().route;
+        if arrival.is_spilled() && remarks.rejected_percent.is_some() && self.rejections.refuses(route, now) {
+            return Err(Declined::refusal());
+        }
+        if let Some(mut declined) = self.judge(&arrival, remarks, now) {
+            declined.remarks.rejected_percent = self.rejections.percent(route);
+            return Err(declined);
+        }
+        Ok(Ticket { remarks, ..self.deliver(&arrival, now, random) })
+    }
+
+    /// Returns why an offer without remarks should go elsewhere, or `None` if the request is to be delivered.
     pub fn decline(&mut self, arrival: &Arrival, now: Duration) -> Option<Decline> {
+        self.judge(arrival, Remarks::default(), now).map(|declined| declined.decline)
+    }
+
+    fn judge(&mut self, arrival: &Arrival, remarks: Remarks, now: Duration) -> Option<Declined> {
         let offer = arrival.offer?;
+        let plain = |decline| Declined { decline, remarks: Remarks::default() };
         let usual = arrival.route.and_then(|route| self.routes.usual(route));
         if usual.is_none() && arrival.route.is_some_and(|route| self.routes.seems_to_hang(route, now)) {
-            return Some(Decline { cause: Cause::Hanging, failure_percent: 100, wait: Duration::ZERO });
+            return Some(plain(Decline { cause: Cause::Hanging, failure_percent: 100, wait: Duration::ZERO }));
         }
         // A route without a history would wait in the same queue as the requests before it.
         let usual = usual.or(offer.usual).or(self.last_usual);
-        let standing = self.failures.standing(arrival.caller, now);
-        let of_queue = usual.and_then(|usual| self.queues.decline(usual, arrival.is_foreign, now));
+        let usual_body = arrival.route.and_then(|route| self.bodies.duration(route)).or(remarks.body);
+        let standing = self.failures.standing(arrival.origin(), now);
+        let of_head = usual.and_then(|usual| self.queues.decline(usual, arrival.is_foreign, now));
+        let of_queue = of_head.or_else(|| self.body_queues.decline(usual_body?, arrival.is_foreign, now));
+        let waits_after_head = of_head.is_none() && of_queue.is_some();
+        let own = |decline| Declined { decline, remarks: Remarks { waits_after_head, ..Remarks::default() } };
         if standing.is_paused {
+            let answers_slowly = usual.is_some_and(|usual| self.queues.answers_slowly(usual, now))
+                || usual_body.is_some_and(|usual| self.body_queues.answers_slowly(usual, now));
             let cause = match standing.last_failure {
-                Ending::Unanswered if usual.is_some_and(|usual| self.queues.answers_slowly(usual, now)) => {
-                    Cause::Overloaded
-                }
+                Ending::Unanswered if answers_slowly => Cause::Overloaded,
                 Ending::Unanswered => Cause::Hanging,
                 // A pod that also has no room must not pass for the lesser evil.
                 _ => of_queue.map_or(Cause::Failing, |decline| decline.cause),
             };
             let failure_percent = standing.percent.max(1);
-            return Some(Decline { cause, failure_percent, wait: of_queue.map_or(Duration::ZERO, |it| it.wait) });
+            return Some(own(Decline { cause, failure_percent, wait: of_queue.map_or(Duration::ZERO, |it| it.wait) }));
         }
-        if of_queue.is_some() {
-            return of_queue;
+        if let Some(decline) = of_queue {
+            return Some(own(decline));
         }
         let first_choice = offer.first_choice?;
+        let is_busy = usual.is_some_and(|usual| self.queues.is_busy(usual, now))
+            || usual_body.is_some_and(|usual| self.body_queues.is_busy(usual, now));
+        let own_wait = match remarks.waits_after_head {
+            true => usual_body.and_then(|usual| self.body_queues.expected_wait(usual, now)),
+            false => usual.and_then(|usual| self.queues.expected_wait(usual, now)),
+        };
+        // Without recent answers, only a request can show that this endpoint is no faster.
+        let is_faster = own_wait.is_none_or(|wait| wait.mul_f64(CLEARLY_SLOWER) < first_choice.wait);
+        let own_percent = self.failures.expected_percent(arrival.origin(), now);
         // A fault that all endpoints share, such as a slow database or the caller's quota, is no reason to move.
         let is_better = match first_choice.failure_percent {
-            0 => self.is_faster(first_choice.wait, usual, now),
+            0 => is_faster,
             100 => fails_clearly_less(standing.percent, 100),
             1..MIN_PERCENT_TO_LEAVE if arrival.is_foreign && first_choice.wait.is_zero() => false,
             // The first choice still serves some requests, so the gain is too small for the risk of overloading a cluster.
-            _ if arrival.is_foreign && usual.is_some_and(|usual| self.queues.is_busy(usual, now)) => false,
+            _ if arrival.is_foreign && is_busy => false,
             percent => {
-                let own_percent = self.failures.expected_percent(arrival.caller, now);
                 let spares_queue = !first_choice.wait.is_zero() && own_percent <= percent;
-                fails_clearly_less(own_percent, percent)
-                    || spares_queue && self.is_faster(first_choice.wait, usual, now)
+                fails_clearly_less(own_percent, percent) || spares_queue && is_faster
             }
         };
-        (!is_better).then_some(Decline { cause: Cause::NoBetter, failure_percent: 0, wait: Duration::ZERO })
-    }
-
-    /// Returns true unless recent answers say that a request would take about as long here.
-    fn is_faster(&mut self, others_wait: Duration, usual: Option<Duration>, now: Duration) -> bool {
-        let wait = usual.and_then(|usual| self.queues.expected_wait(usual, now));
-        wait.is_none_or(|wait| wait.mul_f64(CLEARLY_SLOWER) < others_wait)
+        (!is_better).then(|| plain(NO_BETTER))
     }
 
     /// Counts a request that is delivered. `random` is from 0 to 1.
     pub fn deliver(&mut self, arrival: &Arrival, now: Duration, random: f64) -> Ticket {
-        let Arrival { caller, route, offer, .. } = *arrival;
+        let Arrival { route, offer, .. } = *arrival;
+        let origin = arrival.origin();
         let is_offer = offer.is_some();
-        let is_of_failing_caller = self.failures.begin(caller, is_offer, now, random);
-        // Requests that hang because of what one caller asks for would make the pod look full to all other callers.
-        let counted_route = route.filter(|_| !is_of_failing_caller);
-        // A new pod that hangs from the start learns no latency of its own, so it goes by the client's.
-        let usual = counted_route.and_then(|route| self.routes.usual(route).or_else(|| offer?.usual));
+        let is_of_failing_caller = self.failures.begin(origin, is_offer, now, random);
+        let own_usual = route.and_then(|route| self.routes.usual(route));
+        let of_client = offer.and_then(|offer| offer.usual);
+        // Requests that hang because of what one caller asks for would make the pod look full to all other callers. A new
+        // pod that hangs from the start learns no latency of its own, so it goes by the client's.
+        let usual = own_usual.or(of_client).filter(|_| route.is_some() && !is_of_failing_caller);
         self.last_usual = usual.or(self.last_usual);
-        let mut ticket = Ticket { caller, route, is_offer, usual, began: now, place: None };
+        // A standby that is always too slow for this client must not take its own pace for normal.
+        let expected = of_client.filter(|_| own_usual.is_none() || arrival.is_spilled());
+        let remarks = Remarks::default();
+        let mut ticket = Ticket { origin, route, is_offer, usual, expected, remarks, began: now, place: None };
         if !arrival.is_upload {
             self.uploaded(&mut ticket, now);
         }
@@ -170,15 +284,64 @@ impl Admission {
         }
     }
 
+    /// Counts whether a response that is no failure has [rejected](crate::ending::is_rejection) its request.
+    pub fn note_rejection(&mut self, ticket: &Ticket, is_rejected: bool, now: Duration) {
+        self.rejections.record(ticket.origin.route, is_rejected, ticket.remarks.rejected_percent, now);
+    }
+
+    /// Counts a request as open until the body of its response ends. `wait` is that for its head.
+    pub fn begin_body(&mut self, ticket: &Ticket, wait: Wait, now: Duration) -> BodyTicket {
+        let mut body = ticket.route.and_then(|route| OpenBody::new(route, wait, now));
+        let usual = ticket.route.and_then(|route| self.bodies.duration(route)).or(ticket.remarks.body);
+        let is_counted = body.is_some() && ticket.usual.is_some();
+        let place = usual.filter(|_| is_counted).and_then(|usual| self.body_queues.enter(usual, now));
+        if let Some(body) = &mut body {
+            body.has_queued = ticket.is_offer && place.is_some_and(|place| place.has_queued);
+        }
+        BodyTicket { ticket: *ticket, body, place }
+    }
+
+    /// Counts what has become of the body of a response. `random` is from 0 to 1.
+    pub fn observe_body(&mut self, open: &mut BodyTicket, event: BodyEvent, now: Duration, random: f64) {
+        let age = open.body.map(|body| body.age(now)).unwrap_or_default();
+        let is_unknown = open.ticket.route.is_some_and(|route| self.bodies.duration(route).is_none());
+        let expected = open.ticket.remarks.body.filter(|_| is_unknown && open.body.is_some());
+        let observed = open.body.as_mut().and_then(|body| self.bodies.observe(body, event, now));
+        let ending = match event {
+            BodyEvent::Flowing => None,
+            BodyEvent::Ended { ending, .. } => Some(ending),
+            // A new pod that hangs after each head has only the client's word that the response should have ended.
+            BodyEvent::Abandoned { silence } if expected.is_some_and(|usual| is_overdue(silence, usual)) => {
+                Some(Ending::Unanswered)
+            }
+            BodyEvent::Abandoned { .. } => observed.or(Some(Ending::Success)),
+        };
+        match (open.place.take(), event) {
+            (None, _) => {}
+            (Some(place), BodyEvent::Abandoned { .. }) => {
+                self.body_queues.abandoned(&place, age, ending == Some(Ending::Unanswered), now);
+            }
+            (Some(place), _) => self.body_queues.answered(&place, age, ending.unwrap_or(Ending::Success), now),
+        }
+        if let Some(ending) = ending {
+            self.ended(&open.ticket, ending, now, random);
+        }
+    }
+
     /// Counts how a request that was answered has ended. `random` is from 0 to 1.
     pub fn ended(&mut self, ticket: &Ticket, ending: Ending, now: Duration, random: f64) {
-        self.failures.record(ticket.caller, ending, ticket.began, now, random);
+        self.failures.record(&Finished { origin: ticket.origin, ending, began: ticket.began, now, random });
     }
 
     /// Counts a request whose caller has given up before the response. `random` is from 0 to 1.
     pub fn abandoned(&mut self, ticket: &Ticket, wait: Wait, now: Duration, random: f64) {
         // A route that was never answered may be a long poll. It is judged by itself, and leaves its caller's record clean.
-        let is_overdue = ticket.route.is_some_and(|route| self.routes.abandoned(route, wait, false, now));
+        let is_late_here = ticket.route.is_some_and(|route| self.routes.abandoned(route, wait, false, now));
+        let is_late_for_client = match (wait, ticket.expected) {
+            (Wait::AfterRequest(waited), Some(expected)) => is_overdue(waited, expected),
+            _ => false,
+        };
+        let is_overdue = is_late_here || is_late_for_client;
         if let Some(place) = &ticket.place {
             self.queues.abandoned(place, wait.duration(), is_overdue, now);
         }
@@ -192,5 +355,13 @@ impl Admission {
         if let Some(place) = &ticket.place {
             self.queues.abandoned(place, Duration::ZERO, false, now);
         }
+    }
+}
+
+impl BodyTicket {
+    /// Returns the ticket of its request.
+    #[must_use]
+    pub fn ticket(&self) -> &Ticket {
+        &self.ticket
     }
 }

@@ -6,6 +6,9 @@
 
 use std::{borrow::Cow, fmt, time::Duration};
 
+/// A shorter silence may be a pause of the application's runtime.
+const MIN_SILENCE_TO_END_SESSION: Duration = Duration::from_secs(2);
+
 /// Why an endpoint declines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
@@ -61,6 +64,12 @@ impl Decline {
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self.cause, Cause::Overloaded | Cause::Hanging)
+    }
+
+    /// Returns true if the endpoint has answered nothing for so long that a session is of no use there.
+    #[must_use]
+    pub fn answers_nothing(&self) -> bool {
+        self.cause == Cause::Hanging && (self.failure_percent == 100 || self.wait >= MIN_SILENCE_TO_END_SESSION)
     }
 
     /// Returns true if a request that all have declined is better off here than at `other`. An endpoint without room

@@ -50,6 +50,15 @@ pub enum Retry {
     Requested,
 }
 
+impl Retry {
+    /// Returns true if this and all further attempts have to stay in the cluster of the last attempt. Its application has
+    /// begun the call, and whatever makes a second run harmless there, such as a database's constraint, may not reach further.
+    #[must_use]
+    pub fn stays_in_cluster(self, retries: &Retries, is_safe: bool) -> bool {
+        self == Self::Elsewhere && !is_safe && !retries.remote_localities
+    }
+}
+
 /// Returns the kind of the next attempt. `is_safe`: the request may be processed twice, by its method.
 #[must_use]
 pub fn decide(retries: &Retries, end: AttemptEnd, is_safe: bool) -> Option<Retry> {

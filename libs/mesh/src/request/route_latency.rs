@@ -4,14 +4,16 @@
 //! One figure for a whole service cannot tell a hang from a long poll, or a queue from a slow route. The mesh does not
 //! know the routes of an application, so it groups requests by the words of their path ([`RouteClass`]).
 
+mod class;
+
 use std::time::Duration;
 
-use crate::hash::{fnv1a, mix};
+pub use self::class::RouteClass;
+pub(crate) use self::class::RouteKey;
+use super::route_table::RouteTable;
 
-/// The number of classes. Paths are chosen by others, so they share a fixed number.
-const CLASSES: u64 = 64;
-/// The bytes of a path that decide its class.
-const MAX_PREFIX: usize = 96;
+/// The requests that a key needs before it is a route of its own.
+const MIN_REQUESTS: u8 = 3;
 /// The answers from which the usual latency of a route is known.
 const MIN_SAMPLES: u8 = 3;
 /// The answers that are learnt even if they have waited in a queue, because a queue can be seen only against a first guess.
@@ -30,28 +32,15 @@ const OUTAGE_MEMORY: Duration = Duration::from_secs(10);
 /// A request is overdue after this multiple of its usual latency, but not before [`MIN_OVERDUE`].
 const OVERDUE_FACTOR: u32 = 3;
 const MIN_OVERDUE: Duration = Duration::from_millis(250);
+/// Callers with a short timeout never wait that long. So a request is also overdue if callers have given up on this many in a
+/// row, and on as many again for each that they usually give up between two answers.
+const MIN_UNANSWERED: f32 = 4.0;
 /// The least wait of an overdue request whose route has never been answered.
 const MIN_OVERDUE_OF_UNKNOWN: Duration = Duration::from_millis(900);
 /// The requests of such a route that callers have to give up before it seems to hang.
 const MIN_ABANDONED: u8 = 3;
 /// The time between the offers that such a route still gets, so that its recovery is noticed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(4);
-
-/// Requests that are likely to take about the same time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RouteClass(u8);
-
-impl RouteClass {
-    /// Returns the class of a path with its query. A segment or value with a digit mostly names an object and not a
-    /// route, so it is left out. The version in `/v1/orders` is kept.
-    #[must_use]
-    pub fn of(path: &[u8]) -> Self {
-        let prefix = path.get(..MAX_PREFIX).unwrap_or(path);
-        let words = prefix.split(|byte| matches!(byte, b'/' | b'?' | b'&' | b'=' | b'.' | b':'));
-        let is_of_route = |word: &&[u8]| matches!(word, [b'v', _]) || !word.iter().any(u8::is_ascii_digit);
-        Self((mix(fnv1a(words.filter(is_of_route).flatten().copied())) % CLASSES) as u8)
-    }
-}
 
 /// How long a caller has waited for the head of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,11 +64,13 @@ impl Wait {
 
 /// The usual latencies of the routes of one service. Time is an argument: the reading of any monotonic clock.
 #[derive(Clone, Debug, Default)]
-pub struct RouteLatencies(Vec<(RouteClass, Route)>);
+pub struct RouteLatencies(RouteTable<Route>);
 
 /// Latencies are in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Route {
+    /// The requests so far, up to [`MIN_REQUESTS`].
+    requests: u8,
     samples: u8,
     usual: f32,
     recent: f32,
@@ -89,12 +80,23 @@ struct Route {
     /// long poll give up between its answers, while a hanging application has no next answer.
     abandoned_after: Option<f32>,
     next_sample_at: Duration,
-    /// The requests that were abandoned before its first answer.
+    /// The requests that were abandoned since the last answer, and their usual number.
     abandoned: u8,
+    usual_abandoned: f32,
     next_probe_at: Duration,
 }
 
 impl RouteLatencies {
+    /// Counts a request, and returns the class by which it is judged: the narrowest that has had requests before.
+    pub fn classify(&mut self, mut class: RouteClass) -> RouteClass {
+        while let Some(route) = self.0.entry(class.key()).filter(|route| route.requests < MIN_REQUESTS) {
+            route.requests += 1;
+            let Some(wider) = class.wider() else { break };
+            class = wider;
+        }
+        class
+    }
+
     /// Returns the mean time to a response head, once enough requests have been answered.
     #[must_use]
     pub fn usual(&self, class: RouteClass) -> Option<Duration> {
@@ -122,16 +124,10 @@ impl RouteLatencies {
 
     /// Learns from a successful response. `has_queued`: it has probably waited behind other requests.
     pub fn answered(&mut self, class: RouteClass, wait: Wait, has_queued: bool, now: Duration) {
-        let Some(route) = self.route_mut(class) else { return };
-        let is_due = route.samples < YOUNG || now >= route.next_sample_at;
-        if !is_due || has_queued && route.samples >= FIRST_GUESS {
-            return;
-        }
-        route.next_sample_at = route.next_sample_at.max(now + SAMPLE_INTERVAL);
-        route.late_answers = (route.late_answers << 1) | u8::from(matches!(wait, Wait::AfterRequest(_)));
-        route.learn(wait.duration().as_secs_f32());
-        if let Some(waited) = route.abandoned_after.take() {
-            route.learn(waited);
+        for key in class.keys_so_far() {
+            if let Some(route) = self.0.entry(key) {
+                route.answered(wait, has_queued, now);
+            }
         }
     }
 
@@ -145,14 +141,17 @@ impl RouteLatencies {
         }
         let waited = wait.duration();
         let usual = Duration::try_from_secs_f32(route.usual).unwrap_or_default();
+        if route.samples == 0 && waited < MIN_OVERDUE_OF_UNKNOWN || waited <= usual {
+            return false;
+        }
+        route.abandoned = route.abandoned.saturating_add(1);
         let is_overdue = match route.samples {
-            0 if waited < MIN_OVERDUE_OF_UNKNOWN => false,
             // Nothing says that this route should be fast, so only the silence of the others speaks for a hang.
-            0 => {
-                route.abandoned = route.abandoned.saturating_add(1);
-                was_silent && !is_sending
+            0 => was_silent && !is_sending,
+            _ => {
+                is_overdue(waited, usual)
+                    || f32::from(route.abandoned) >= MIN_UNANSWERED * (1.0 + route.usual_abandoned)
             }
-            _ => waited >= usual.saturating_mul(OVERDUE_FACTOR).max(MIN_OVERDUE),
         };
         if is_overdue && route.samples >= YOUNG {
             route.next_sample_at = now + OUTAGE_MEMORY;
@@ -164,19 +163,37 @@ impl RouteLatencies {
     }
 
     fn route(&self, class: RouteClass) -> Option<&Route> {
-        self.0.iter().find(|(own, _)| *own == class).map(|(_, route)| route)
+        self.0.get(class.key())
     }
 
     fn route_mut(&mut self, class: RouteClass) -> Option<&mut Route> {
-        let position = self.0.iter().position(|(own, _)| *own == class).unwrap_or_else(|| {
-            self.0.push((class, Route::default()));
-            self.0.len() - 1
-        });
-        self.0.get_mut(position).map(|(_, route)| route)
+        self.0.entry(class.key())
     }
 }
 
+/// Returns true if a caller has waited far longer than such a request usually takes.
+pub(super) fn is_overdue(waited: Duration, usual: Duration) -> bool {
+    waited >= usual.saturating_mul(OVERDUE_FACTOR).max(MIN_OVERDUE)
+}
+
 impl Route {
+    fn answered(&mut self, wait: Wait, has_queued: bool, now: Duration) {
+        // The requests of an outage count as a few, so that the next outage is noticed as soon.
+        let abandoned =
+            f32::from(std::mem::take(&mut self.abandoned)).min(MIN_UNANSWERED * (1.0 + self.usual_abandoned));
+        self.usual_abandoned += (abandoned - self.usual_abandoned) / f32::from(self.samples.max(1));
+        let is_due = self.samples < YOUNG || now >= self.next_sample_at;
+        if !is_due || has_queued && self.samples >= FIRST_GUESS {
+            return;
+        }
+        self.next_sample_at = self.next_sample_at.max(now + SAMPLE_INTERVAL);
+        self.late_answers = (self.late_answers << 1) | u8::from(matches!(wait, Wait::AfterRequest(_)));
+        self.learn(wait.duration().as_secs_f32());
+        if let Some(waited) = self.abandoned_after.take() {
+            self.learn(waited);
+        }
+    }
+
     /// The majority decides. No answer corrects the decision during a hang, so it must not depend on the last caller.
     fn awaits_whole_request(&self) -> bool {
         2 * self.late_answers.count_ones() > u32::from(self.samples).min(u8::BITS)

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use super::{
     offer::{Cause, Decline, Offer, Throttle},
+    remarks::Remarks,
+    response_body::{BodyEvent, OpenBody, UsualBodies},
     retry_budget::RetryBudget,
     route_latency::{RouteClass, RouteLatencies, Wait},
 };
@@ -24,6 +26,8 @@ const MAX_LOCAL_DECLINE: Duration = Duration::from_millis(100);
 /// The part of the requests that are offers on a route that has never been answered. They are probably long polls, which
 /// should stay. If the application hangs instead, one answer from elsewhere ends the doubt.
 const OFFERED_OF_NEVER_ANSWERED: f64 = 0.03;
+/// Errors of two endpoints within this time come from the requests or from a dependency, and not from one endpoint.
+const SHARED_ERRORS: Duration = Duration::from_secs(5);
 
 /// What a client has learnt from its requests to one service. Time is an argument: the reading of any monotonic clock.
 #[derive(Clone, Debug)]
@@ -31,16 +35,32 @@ pub struct Experience {
     /// The retries that its successes have earned.
     pub retry_budget: RetryBudget,
     routes: RouteLatencies,
+    bodies: UsualBodies,
     throttle: Throttle,
     answered_at: Option<Duration>,
+    /// The endpoint of the last error, and its time.
+    last_error: Option<(u64, Duration)>,
+    errors_shared_until: Duration,
 }
 
 impl Experience {
     /// Starts without any.
     #[must_use]
     pub fn new(now: Duration) -> Self {
-        let retry_budget = RetryBudget::new(now);
-        Self { retry_budget, routes: RouteLatencies::default(), throttle: Throttle::default(), answered_at: None }
+        Self {
+            retry_budget: RetryBudget::new(now),
+            routes: RouteLatencies::default(),
+            bodies: UsualBodies::default(),
+            throttle: Throttle::default(),
+            answered_at: None,
+            last_error: None,
+            errors_shared_until: Duration::ZERO,
+        }
+    }
+
+    /// Counts a request, and returns the class by which it is judged.
+    pub fn classify(&mut self, route: RouteClass) -> RouteClass {
+        self.routes.classify(route)
     }
 
     /// Returns true if a request that could be an offer should be one. `random` is from 0 to 1.
@@ -54,6 +74,12 @@ impl Experience {
     #[must_use]
     pub fn first_offer(&self, route: RouteClass) -> Offer {
         Offer { usual: self.routes.usual(route), first_choice: None }
+    }
+
+    /// Returns the remarks of that offer.
+    #[must_use]
+    pub fn first_remarks(&self, route: RouteClass) -> Remarks {
+        Remarks { body: self.bodies.duration(route), ..Remarks::default() }
     }
 
     /// Returns true if callers have given up on this route, and none has had an answer.
@@ -77,6 +103,21 @@ impl Experience {
         self.routes.abandoned(route, wait, was_silent, now)
     }
 
+    /// Counts what has become of the body of a response. Returns how its request has ended, unless it goes on.
+    pub fn observe_body(&mut self, body: &mut OpenBody, event: BodyEvent, now: Duration) -> Option<Ending> {
+        self.bodies.observe(body, event, now)
+    }
+
+    /// Notes that an endpoint has answered an offer with an error. Returns true if that speaks against the endpoint.
+    /// Otherwise the bad requests of one visitor would eject half of the pods, and leave too few for the others.
+    pub fn blames(&mut self, endpoint: u64, now: Duration) -> bool {
+        let last = self.last_error.replace((endpoint, now));
+        if last.is_some_and(|(other, at)| other != endpoint && now < at + SHARED_ERRORS) {
+            self.errors_shared_until = now + SHARED_ERRORS;
+        }
+        now >= self.errors_shared_until
+    }
+
     /// Notes what became of a request that its first choice declined. `has_helped`: it succeeded elsewhere.
     pub fn spilled(&mut self, has_helped: bool, now: Duration) {
         self.throttle.record(has_helped, now);
@@ -87,6 +128,7 @@ impl Experience {
 #[derive(Clone, Copy, Debug)]
 pub struct Declines {
     first: Decline,
+    first_remarks: Remarks,
     first_priority: usize,
     /// The round trip to the first choice.
     first_rtt: Duration,
@@ -105,6 +147,7 @@ impl Declines {
     pub fn new(first: Decline, priority: usize, rtt: Duration) -> Self {
         Self {
             first,
+            first_remarks: Remarks::default(),
             first_priority: priority,
             first_rtt: rtt,
             lesser_evil: first,
@@ -113,6 +156,12 @@ impl Declines {
             has_met_room: false,
             is_too_slow: false,
         }
+    }
+
+    /// Adds what the first choice has said beside its decline.
+    #[must_use]
+    pub fn with_remarks(self, first_remarks: Remarks) -> Self {
+        Self { first_remarks, ..self }
     }
 
     /// Adds a later decline.
@@ -137,6 +186,19 @@ impl Declines {
         Offer { first_choice: Some(Decline { wait, ..self.first }), ..first_offer }
     }
 
+    /// Returns the offer of a request that fails if nobody takes it. Any endpoint with room is better than that.
+    #[must_use]
+    pub fn last_offer(first_offer: Offer) -> Offer {
+        let full = Decline { cause: Cause::Overloaded, failure_percent: 0, wait: Duration::MAX };
+        Offer { first_choice: Some(full), ..first_offer }
+    }
+
+    /// Returns the remarks of either offer, from those of the first offer.
+    #[must_use]
+    pub fn remarks(&self, of_first_offer: Remarks) -> Remarks {
+        Remarks { body: of_first_offer.body, is_refusal: false, ..self.first_remarks }
+    }
+
     /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.
     #[must_use]
     pub fn may_ask(&self, asked: u32, is_remote: bool) -> bool {
@@ -159,6 +221,13 @@ impl Declines {
     #[must_use]
     pub fn fallback(&self) -> usize {
         self.fallback
+    }
+
+    /// Returns true if the request would wait in a queue even at the best endpoint. A retry after a timeout is then not
+    /// made: it would time out again, and its work would keep the queue from draining.
+    #[must_use]
+    pub fn ends_in_queue(&self) -> bool {
+        self.lesser_evil.is_full()
     }
 
     /// Returns true if the request has found no room anywhere.

@@ -19,7 +19,7 @@ use isthmus_wire::tunnel::{Header, Purpose};
 use super::upstream::Upstream;
 use crate::{
     routing::forward::{
-        Candidates, HopRecorder, MIN_ANSWER_TIMEOUT, PriorityOrder, RemoteHashing, Target, TriedUpstreams,
+        Candidates, HopRecorder, MIN_ANSWER_TIMEOUT, PriorityOrder, RemoteHashing, Restrictions, Target, TriedUpstreams,
     },
     snapshot::{Frontend, PodPort, Priorities, ServiceState, Snapshot},
     upstream::{
@@ -111,7 +111,8 @@ impl Route {
         let mut order = PriorityOrder::new(&worker.shared, &priorities.list, chosen, hash);
         let mut call = Call::connection(worker.number);
         let mut reason = String::new();
-        while let Some(index) = order.advance() {
+        let restrictions = Restrictions::default();
+        while let Some(index) = order.advance(&restrictions) {
             let Some((priority, cluster)) = priorities.get(index) else { continue };
             // A flow counts as one request. One that meets a rate limit must not spill into another cluster.
             let limited = |limit| format!("{} takes at most {limit} flows a second from this proxy", cluster.cluster);

@@ -3,11 +3,7 @@
 use std::{rc::Rc, time::Duration};
 
 use isthmus_http::{Delivery, Reset, Response, SendError, StatusCode};
-use isthmus_mesh::request::{
-    offer::{Cause, Decline},
-    response_flag::ResponseFlag,
-    retry::AttemptEnd,
-};
+use isthmus_mesh::request::{admission::Declined, response_flag::ResponseFlag, retry::AttemptEnd};
 
 use crate::{
     protocol::mesh_headers::DECLINED,
@@ -38,7 +34,7 @@ pub(crate) struct AttemptError {
     /// The reason of an upstream that reset the stream.
     pub(crate) reset: Option<Reset>,
     /// Set if the endpoint has declined an offer.
-    pub(super) decline: Option<Decline>,
+    pub(super) declined: Option<Box<Declined>>,
     /// Set if the connection led to an application itself, and not to its sidecar.
     pub(super) direct: Option<DirectConnection>,
     /// True if the tunnel was silent, so that the error says nothing about the endpoint.
@@ -75,7 +71,7 @@ impl AttemptError {
             is_overflow: false,
             is_refused: false,
             reset: None,
-            decline: None,
+            declined: None,
             direct: None,
             is_path_silent: false,
         }
@@ -116,11 +112,9 @@ impl AttemptError {
         let Some(text) = is_unavailable.then(|| response.headers.value_of(DECLINED)).flatten() else {
             return Ok(response);
         };
-        // A later release may know other causes, but it has not delivered the request either.
-        let unknown = Decline { cause: Cause::Failing, failure_percent: 100, wait: Duration::ZERO };
-        let decline = str::from_utf8(text).ok().and_then(Decline::parse).unwrap_or(unknown);
-        let detail = format!("declined, because {}", decline.describe());
-        Err(Self { decline: Some(decline), ..Self::unsent(ResponseFlag::UpstreamOverflow, detail) })
+        let declined = Box::new(Declined::parse(text));
+        let detail = format!("declined, because {}", declined.describe());
+        Err(Self { declined: Some(declined), ..Self::unsent(ResponseFlag::UpstreamOverflow, detail) })
     }
 
     pub(super) fn no_endpoint() -> Self {

@@ -13,7 +13,7 @@ use isthmus_mesh::{
 
 use self::hedging::Winner;
 use super::{
-    Candidates, Outcome, OutgoingRequest, PriorityOrder, RateLimited, Silence, Target, TriedUpstreams,
+    Candidates, Outcome, OutgoingRequest, PriorityOrder, Restrictions, Silence, Target, TriedUpstreams,
     attempt_error::AttemptError,
     candidates::choose_part,
     local,
@@ -23,7 +23,6 @@ use super::{
     remote::RemoteAttempt,
     retry_state::{RetryState, sidecar_failure},
     tally::Tally,
-    wait_for_path::path_recovers,
 };
 use crate::{
     clock::now,
@@ -67,7 +66,7 @@ pub(super) struct Attempts<'a> {
     last_error: Option<AttemptError>,
     /// The response of an application, which the client gets if no further attempt reaches one.
     last_response: Option<Box<Outcome>>,
-    rate_limited: RateLimited,
+    restrictions: Restrictions,
 }
 
 impl<'a> Attempts<'a> {
@@ -94,7 +93,7 @@ impl<'a> Attempts<'a> {
             retry_state: RetryState::default(),
             last_error: None,
             last_response: None,
-            rate_limited: RateLimited::default(),
+            restrictions: Restrictions::default(),
         }
     }
 
@@ -102,15 +101,9 @@ impl<'a> Attempts<'a> {
     /// Continues with a newer state of the service if only that has an endpoint left to try.
     pub(super) async fn run(&mut self, mut chosen: usize) -> ControlFlow<Outcome, Arc<ServiceState>> {
         let Self { worker, priorities, .. } = *self;
-        let list = &priorities.list;
-        let mut has_waited = false;
-        'rounds: loop {
-            let mut order = PriorityOrder::new(&worker.shared, list, chosen, self.hash);
-            while let Some(index) = order.advance() {
-                // A request that has only met a rate limit must not spill into a cluster that was failed over.
-                if self.retry_state.attempts == 0 && self.rate_limited.blocks_fallback(list, chosen, index) {
-                    continue;
-                }
+        let mut order = PriorityOrder::new(&worker.shared, &priorities.list, chosen, self.hash);
+        loop {
+            while let Some(index) = order.advance(&self.restrictions) {
                 match self.try_priority(index, &order).await {
                     Tried::Final(outcome) => {
                         prewarm::open_fallback_connection(worker, self.target, priorities, chosen);
@@ -119,13 +112,15 @@ impl<'a> Attempts<'a> {
                     Tried::Silent => order.postpone(index),
                     Tried::Failed | Tried::RateLimited => {}
                 }
+                self.restrictions.has_failed = self.retry_state.attempts > 0;
                 // A decline is no failure, so it does not open the way to every fallback. Boxed, because it is rare.
                 if let Some(from) = self.offers.spilling().map(|declines| declines.first_priority()) {
                     chosen = match Box::pin(self.spill(from)).await {
                         ControlFlow::Break(outcome) => return ControlFlow::Break(outcome),
                         ControlFlow::Continue(fallback) => fallback,
                     };
-                    continue 'rounds;
+                    self.restrictions.has_failed = self.retry_state.attempts > 0;
+                    order.restart(chosen);
                 }
             }
             if self.retry_state.is_granted()
@@ -133,17 +128,13 @@ impl<'a> Attempts<'a> {
             {
                 return ControlFlow::Continue(newer);
             }
-            // Every priority has failed. A stall of this machine makes all paths look lost for a moment, so a request
-            // waits for a path once before it gives up.
-            if !has_waited {
-                has_waited = true;
-                if path_recovers(worker, list).await {
-                    continue;
-                }
+            if order.restart_with_new_path().await {
+                continue;
             }
             if !self.retry_state.next_round(self.target, self.is_safe) {
                 return ControlFlow::Break(self.failure());
             }
+            order.restart(chosen);
         }
     }
 
@@ -163,7 +154,7 @@ impl<'a> Attempts<'a> {
     /// Tries up to three endpoints of a priority, and makes the retries that `retryOn` asks for.
     async fn try_priority(&mut self, index: usize, order: &PriorityOrder<'_>) -> Tried {
         let Self { target, priorities, .. } = *self;
-        let Some((priority, _)) = priorities.get(index) else { return Tried::Failed };
+        let Some((priority, upstream_cluster)) = priorities.get(index) else { return Tried::Failed };
         let mut tried = TriedUpstreams::default();
         let mut was_stale = false;
         // A remote cluster gets two attempts even if it has one endpoint, because the fault may lie with a gateway.
@@ -180,8 +171,8 @@ impl<'a> Attempts<'a> {
                 ControlFlow::Break(tried) => return tried,
                 ControlFlow::Continue(result) => result,
             };
-            if let Err(AttemptError { decline: Some(decline), .. }) = result {
-                match self.after_decline(decline, priority, &mut tried) {
+            if let Err(AttemptError { declined: Some(declined), .. }) = &result {
+                match self.after_decline(declined, priority, &mut tried) {
                     ControlFlow::Break(tried) => return tried,
                     ControlFlow::Continue(()) => continue,
                 }
@@ -197,10 +188,14 @@ impl<'a> Attempts<'a> {
                 tried.local.pop();
             }
             silence = result.as_ref().err().and_then(|error| error.silence);
-            let is_requested = match self.decide_retry(result) {
+            let retry = match self.decide_retry(result) {
                 ControlFlow::Break(outcome) => return Tried::Final(outcome),
-                ControlFlow::Continue(retry) => retry == Retry::Requested,
+                ControlFlow::Continue(retry) => retry,
             };
+            if retry.stays_in_cluster(target.retries, self.is_safe) {
+                self.restrictions.begun_in = Some(upstream_cluster.cluster.clone());
+            }
+            let is_requested = retry == Retry::Requested;
             // A silent cluster is left. The exception is a brief silence, after which another local gateway may work.
             // A resend does not try that gateway, because other priorities are waiting for their turn.
             if silence.is_some_and(|silence| silence != Silence::Brief || order.turn == Turn::Resend) {
@@ -241,13 +236,10 @@ impl<'a> Attempts<'a> {
         if let Some(pause) = self.retry_state.pause.take() {
             tokio::time::sleep(pause).await;
         }
-        let began = match upstream_cluster.start_attempt(worker.number) {
-            Ok(attempt) => attempt.began(),
-            Err(limit) => {
-                self.rate_limited.add(target, &upstream_cluster.cluster, limit);
-                return ControlFlow::Break(Tried::RateLimited);
-            }
+        let Some(attempt) = self.restrictions.start_attempt(target, upstream_cluster, worker.number) else {
+            return ControlFlow::Break(Tried::RateLimited);
         };
+        let began = attempt.began();
         let earlier = self.tally.begin_attempt(upstream_cluster, began);
         // The attempt counts from its start, because its hedges begin before it ends.
         self.retry_state.attempts += 1;
@@ -265,9 +257,9 @@ impl<'a> Attempts<'a> {
                 return ControlFlow::Break(Tried::Failed);
             }
             // The request counts for the cluster that takes it or, if it fails for want of room, for its first choice.
-            Err(AttemptError { decline: Some(decline), .. }) => {
+            Err(AttemptError { declined: Some(declined), .. }) => {
                 self.tally.forget_attempt(earlier);
-                self.offers.add(*decline, index, priority, now().saturating_sub(began));
+                self.offers.add(declined, index, priority, now().saturating_sub(began));
             }
             _ => self.tally.end_attempt(&result),
         }
@@ -290,10 +282,10 @@ impl<'a> Attempts<'a> {
             self.tally.set_endpoint(stats);
         }
         let result = local::attempt(self.worker, candidates, index, self.request, mark).await;
-        if let Err(AttemptError { decline: Some(decline), .. }) = &result
+        if let Err(AttemptError { declined: Some(declined), .. }) = &result
             && let Some(endpoint) = state.endpoints.local.get(index)
         {
-            self.tally.declined(endpoint.id.as_str(), &endpoint.locality.zone, decline.cause);
+            self.tally.declined(endpoint.id.as_str(), &endpoint.locality.zone, declined);
         }
         result
     }
@@ -329,9 +321,9 @@ impl<'a> Attempts<'a> {
         };
         match winner {
             Winner::First(result) => {
-                if let Err(AttemptError { decline: Some(decline), .. }) = &result {
+                if let Err(AttemptError { declined: Some(declined), .. }) = &result {
                     let accept = &attempt.connection.accept;
-                    self.tally.declined(&accept.endpoint_id, &accept.zone, decline.cause);
+                    self.tally.declined(&accept.endpoint_id, &accept.zone, declined);
                 }
                 ControlFlow::Continue(attempt.finish(result, tried))
             }

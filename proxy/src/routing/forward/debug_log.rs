@@ -37,7 +37,7 @@ pub(super) fn attempt(target: &Target<'_>, cluster: &ClusterName, endpoint: &str
         ?endpoint,
         result = match result {
             Ok((response, _)) => response.status.as_str(),
-            Err(error) if error.decline.is_some() => "declined",
+            Err(error) if error.declined.is_some() => "declined",
             Err(error) => error.flag.as_str(),
         },
         "an attempt ended"

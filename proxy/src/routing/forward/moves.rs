@@ -8,6 +8,7 @@ mod zone_review;
 
 use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
 
+use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::backoff::Backoff;
 use isthmus_wire::{
     movable::Move,
@@ -30,7 +31,7 @@ use crate::{
         path::{CurrentPath, Ends, LastMove, LegPath, PathState, PathWatch},
         pool::remote::RemotePoolKey,
     },
-    worker::Worker,
+    worker::{Worker, close_reason::CloseReason},
 };
 
 /// A lost leg is replaced within this time after its last sign of life, or the stream is reset.
@@ -46,6 +47,8 @@ const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
 /// the same bytes again and again.
 const MAX_LOSSES: u32 = 16;
 const LOSS_WINDOW: Duration = Duration::from_secs(30);
+/// The result of a move that has failed, in metrics.
+const RESET: &str = "reset";
 
 /// How a connection was opened.
 pub(super) struct FirstLeg<'a> {
@@ -71,6 +74,7 @@ pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &F
     let path = CurrentPath::new(leg, true);
     let mut mover = Mover {
         worker: Rc::clone(worker),
+        service: first.key.service.clone(),
         opener: LegOpener::new(key, first),
         path: path.clone(),
         previous: None,
@@ -91,6 +95,7 @@ pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &F
 
 struct Mover {
     worker: Rc<Worker>,
+    service: ServiceName,
     opener: LegOpener,
     path: CurrentPath,
     /// The leg before a handover, which matters until both ends have read it.
@@ -121,7 +126,7 @@ impl Mover {
             // It is boxed, because most streams never move.
             if let Err(error) = Box::pin(self.relocate(driver)).await {
                 self.log_reset(driver, &error);
-                return self.count(driver, Reason::Loss, "reset");
+                return self.count(driver, Reason::Loss, RESET);
             }
             pause(driver, PAUSE_AFTER_MOVE).await;
         }
@@ -235,7 +240,7 @@ impl Mover {
         self.previous = Some(self.path.replace(leg.path, last_move));
         self.lane_review.on_move(reason, driver.stream().delivered(), Instant::now());
         let result = match leg.kind {
-            _ if !is_adopted => "reset",
+            _ if !is_adopted => RESET,
             Move::Handover => "handover",
             Move::Repair => "repair",
         };
@@ -269,6 +274,9 @@ impl Mover {
         if !driver.is_released() {
             let labels = [self.opener.cluster.as_str(), reason.label(), result];
             self.worker.telemetry.borrow().metrics.moves.with_label_values(&labels).inc();
+            if result == RESET {
+                self.worker.connections.count_closed(Some(&self.service), CloseReason::Lost);
+            }
         }
     }
 }

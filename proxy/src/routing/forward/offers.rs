@@ -7,8 +7,10 @@ use isthmus_http::{Body, Method, Response};
 use isthmus_mesh::{
     model::Algorithm,
     request::{
-        offer::{Decline, Offer},
+        admission::Declined,
+        offer::Offer,
         priority::{Priority, Scope},
+        remarks::Remarks,
         spill::Declines,
     },
 };
@@ -24,8 +26,17 @@ use crate::{
 pub(super) struct Offers {
     /// False if the next attempt has to be delivered.
     pub(super) is_on: bool,
+    /// False if no attempt may be an offer.
+    pub(super) are_possible: bool,
+    /// True once an attempt has timed out.
+    pub(super) follows_timeout: bool,
     /// What the first choice is told.
     first: Offer,
+    first_remarks: Remarks,
+    /// True if a hash binds the request to its endpoint, for as long as that answers at all.
+    is_of_session: bool,
+    pub(super) was_declined: bool,
+    /// `None`: the request has not left its first choice.
     pub(super) declines: Option<Box<Declines>>,
 }
 
@@ -42,8 +53,31 @@ impl Offers {
         let has_neighbour = list.priorities().get(chosen).is_some_and(|priority| priority.usable > 1);
         let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
         let is_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills() && has_alternative);
-        let first = if is_possible { tally.first_offer(list.fails_when_full()) } else { None };
-        Self { is_on: first.is_some(), first: first.unwrap_or_default(), declines: None }
+        let is_of_session = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_));
+        let first = if is_possible { tally.first_offer(list.fails_when_full(), is_of_session) } else { None };
+        let is_on = first.is_some();
+        let (first, first_remarks) = first.unwrap_or_default();
+        Self {
+            is_on,
+            are_possible: is_possible,
+            follows_timeout: false,
+            first,
+            first_remarks,
+            is_of_session,
+            was_declined: false,
+            declines: None,
+        }
+    }
+
+    /// Makes the retry after a timeout an offer, even if offers have been in vain. It must not lengthen a queue.
+    pub(super) fn renew_after_timeout(&mut self, request: &OutgoingRequest, tally: &Tally<'_>) {
+        self.follows_timeout = true;
+        if self.is_on || !self.are_possible || !request.body.can_be_offered() {
+            return;
+        }
+        if let Some((first, first_remarks)) = tally.first_offer(true, self.is_of_session) {
+            *self = Self { is_on: true, first, first_remarks, declines: None, ..*self };
+        }
     }
 
     /// Returns the declines so far, if the request is looking for an endpoint that takes it.
@@ -57,11 +91,19 @@ impl Offers {
     }
 
     /// Notes that an endpoint of a priority has declined, which has taken `duration`.
-    pub(super) fn add(&mut self, decline: Decline, index: usize, priority: &Priority, duration: Duration) {
-        if let Some(declines) = &mut self.declines {
-            declines.add(decline, index);
+    pub(super) fn add(&mut self, declined: &Declined, index: usize, priority: &Priority, duration: Duration) {
+        let Declined { decline, remarks, .. } = *declined;
+        self.was_declined = true;
+        match &mut self.declines {
+            Some(declines) => declines.add(decline, index),
+            None if self.is_of_session && !decline.answers_nothing() => {
+                self.is_on = false;
+                return;
+            }
+            None => {}
         }
-        let declines = self.declines.get_or_insert_with(|| Box::new(Declines::new(decline, index, rtt_of(priority))));
+        let first = || Box::new(Declines::new(decline, index, rtt_of(priority)).with_remarks(remarks));
+        let declines = self.declines.get_or_insert_with(first);
         if !is_remote(priority) {
             declines.note_local_duration(duration);
         }
@@ -69,18 +111,22 @@ impl Offers {
 
     /// Returns the mark of the next attempt at a priority.
     pub(super) fn mark(&self, priority: &Priority, fails_when_full: bool) -> Mark {
-        // A request that fails if nobody takes it should have any endpoint with room, whether that is better or not.
-        let declines = self.declines.as_ref().filter(|_| !fails_when_full);
-        Mark(
-            self.is_on
-                .then(|| declines.map_or(self.first, |declines| declines.offer(self.first, rtt_of(priority))).text()),
-        )
+        if !self.is_on {
+            return Mark(None);
+        }
+        let Some(declines) = &self.declines else { return Mark(Some(self.first_remarks.append_to(self.first.text()))) };
+        let offer = if fails_when_full {
+            Declines::last_offer(self.first)
+        } else {
+            declines.offer(self.first, rtt_of(priority))
+        };
+        Mark(Some(declines.remarks(self.first_remarks).append_to(offer.text())))
     }
 }
 
 fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
-    // With these algorithms the request itself names its endpoint.
-    let is_bound = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_) | Algorithm::Passthrough);
+    // With this algorithm the request itself names its endpoint.
+    let is_bound = matches!(target.policy.load_balancer.algorithm, Algorithm::Passthrough);
     !is_bound
         && !target.is_mirror
         && target.state.pinned.is_none()

@@ -1,4 +1,4 @@
-//! The order in which a request or a TCP connection tries priorities, and what it does about a silent cluster.
+//! The order in which a request, a TCP connection or a UDP flow tries priorities, and what it does about a silent cluster.
 //!
 //! While another cluster can be reached, a silent one is left at once and postponed. When there is no other, the
 //! request waits for its stream as a *last resort*. So a cluster that has only become slow fails nothing.
@@ -10,7 +10,7 @@ use isthmus_mesh::{
     request::priority::{Priority, PriorityList, Scope},
 };
 
-use super::{Target, attempt_error::Silence};
+use super::{Restrictions, Target, attempt_error::Silence, wait_for_path::path_recovers};
 use crate::{
     upstream::{connect::ConnectError, path::PathState},
     worker::Shared,
@@ -64,6 +64,7 @@ pub(crate) struct PriorityOrder<'a> {
     pub(super) moves_when_overdue: bool,
     /// True if only a lost path is a reason to use a priority that gets no traffic otherwise.
     avoids_standby: bool,
+    has_waited_for_path: bool,
 }
 
 impl<'a> PriorityOrder<'a> {
@@ -78,6 +79,7 @@ impl<'a> PriorityOrder<'a> {
             turn: Turn::First,
             moves_when_overdue: hash.is_none(),
             avoids_standby: false,
+            has_waited_for_path: false,
         }
     }
 
@@ -99,7 +101,35 @@ impl<'a> PriorityOrder<'a> {
     }
 
     /// Returns the index of the next priority to try.
-    pub(crate) fn advance(&mut self) -> Option<usize> {
+    pub(crate) fn advance(&mut self, restrictions: &Restrictions) -> Option<usize> {
+        let Self { shared, list, chosen, .. } = *self;
+        let cluster_of = |index: usize| match list.priorities().get(index).map(|priority| &priority.scope) {
+            Some(Scope::Remote(cluster)) => cluster,
+            _ => &shared.config.common.cluster,
+        };
+        std::iter::from_fn(|| self.next()).find(|index| restrictions.allow(list, chosen, *index, cluster_of(*index)))
+    }
+
+    /// Begins again, with this priority.
+    pub(super) fn restart(&mut self, chosen: usize) {
+        self.chosen = chosen;
+        self.taken = 0;
+        self.postponed.clear();
+        self.turn = Turn::First;
+    }
+
+    /// Begins again if a path was missing and returns in time. A stall of this machine, or the restart of a gateway, makes
+    /// all paths look lost for a moment. So a call waits for a path once before it gives up.
+    pub(crate) async fn restart_with_new_path(&mut self) -> bool {
+        let has_waited = std::mem::replace(&mut self.has_waited_for_path, true);
+        let has_path = !has_waited && path_recovers(self.shared, self.list).await;
+        if has_path {
+            self.restart(self.chosen);
+        }
+        has_path
+    }
+
+    fn next(&mut self) -> Option<usize> {
         if let Some(index) = self.untried().next() {
             self.taken += 1;
             return Some(index);

@@ -200,7 +200,7 @@ fn record_load(worker: &Worker, target: &Target<'_>, cluster: &ClusterName, erro
         _ if target.is_mirror => {}
         None => stats.succeeded += 1,
         // A decline has crossed the path both ways.
-        Some(error) if error.decline.is_some() => stats.succeeded += 1,
+        Some(error) if error.declined.is_some() => stats.succeeded += 1,
         Some(error) if error.is_client_gone() || error.is_diverted() => {}
         Some(error) if error.flag == ResponseFlag::UpstreamRequestTimeout => stats.unanswered += 1,
         Some(_) => stats.failed += 1,

@@ -10,26 +10,35 @@ use std::{
     time::Duration,
 };
 
-use isthmus_http::{Body, Method, body::Length};
+use isthmus_http::{Body, Method, Response, body::Length};
 use isthmus_mesh::{
     ending::Ending,
     request::{
-        offer::{Cause, Offer},
+        admission::Declined,
+        offer::Offer,
         outlier::RequestResult,
+        remarks::Remarks,
+        response_body::{BodyEvent, OpenBody},
         response_flag::ResponseFlag,
         route_latency::{RouteClass, Wait},
     },
 };
 
-use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError};
+use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError, retry_state::sidecar_failure};
 use crate::{
     clock::{Expiry, now},
     protocol::{
         body::upload::Upload,
-        response::{OnEnd, ending_of, grpc_status_of, may_fail_later},
+        mesh_headers::DENIED,
+        response::{OnEnd, ending_of, grpc_status_of, may_fail_later, rejects},
     },
-    upstream::{cluster::UpstreamCluster, endpoint_stats::EndpointStats, path::PathState},
-    worker::{Worker, open_connections::OpenConnection},
+    snapshot::ServiceState,
+    upstream::{
+        cluster::{Rejection, UpstreamCluster},
+        endpoint_stats::EndpointStats,
+        path::PathState,
+    },
+    worker::{Worker, connections::Waiter, routed::RoutedConnection},
 };
 
 /// A response of a known length up to this many bytes ends by itself, and is no open connection.
@@ -47,6 +56,8 @@ pub(super) struct Tally<'a> {
     spill: RefCell<Option<Spill>>,
     /// True once the request is counted. It may go on after its client has given up, but then counts no more.
     is_counted: Cell<bool>,
+    /// True if the request can leave an endpoint that declines it for errors.
+    may_spill: Cell<bool>,
 }
 
 /// Where the request was last sent.
@@ -68,7 +79,7 @@ struct Spill {
 
 impl<'a> Tally<'a> {
     pub(super) fn new(worker: &'a Worker, target: &'a Target<'a>, request: &'a OutgoingRequest) -> Self {
-        let route = RouteClass::of(request.head.target.path_and_query());
+        let route = target.state.experience.lock().classify(RouteClass::of(request.head.target.path_and_query()));
         Self {
             worker,
             target,
@@ -78,14 +89,20 @@ impl<'a> Tally<'a> {
             last: RefCell::default(),
             spill: RefCell::default(),
             is_counted: Cell::new(false),
+            may_spill: Cell::new(false),
         }
     }
 
     /// Returns the offer for the first choice. `None`: none is required, and experience says that it would be in vain.
-    pub(super) fn first_offer(&self, is_required: bool) -> Option<Offer> {
+    pub(super) fn first_offer(&self, is_required: bool, is_of_session: bool) -> Option<(Offer, Remarks)> {
+        self.may_spill.set(!is_of_session);
         let experience = self.target.state.experience.lock();
+        // A long poll looks like a hang, and must not lose its session for that.
+        if is_of_session && experience.is_never_answered(self.route) {
+            return None;
+        }
         let should_offer = is_required || experience.should_offer(self.route, self.began, fastrand::f64());
-        should_offer.then(|| experience.first_offer(self.route))
+        should_offer.then(|| (experience.first_offer(self.route), experience.first_remarks(self.route)))
     }
 
     /// Notes that an attempt begins. Returns the one before it.
@@ -129,7 +146,9 @@ impl<'a> Tally<'a> {
                 let ending = ending_of(response);
                 // A success would end the endpoint's run of failures before the trailers can add to it.
                 last.is_undecided = ending == Ending::Success && may_fail_later(response);
-                if !last.is_undecided {
+                let declines_by_itself = result.as_ref().is_ok_and(|outcome| self.declines_by_itself(outcome));
+                let is_excused = ending == Ending::Error && declines_by_itself && !blames(self.target.state, last);
+                if !last.is_undecided && !is_excused {
                     let policy = &self.target.policy.outlier_detection;
                     let status = response.status.as_u16();
                     self.observe(last, RequestResult::of_response(status, || grpc_status_of(response), policy));
@@ -148,12 +167,15 @@ impl<'a> Tally<'a> {
     }
 
     /// Counts that the endpoint of the last attempt has declined it.
-    pub(super) fn declined(&self, endpoint: &str, zone: &str, cause: Cause) {
+    pub(super) fn declined(&self, endpoint: &str, zone: &str, declined: &Declined) {
         let Some(LastAttempt { cluster, .. }) = self.last.borrow().clone() else { return };
         cluster.take_back_attempt(self.worker.number);
         // Long polls look like a hang to a sidecar that has never seen one answered, and are no news for the operator.
-        if !self.target.state.experience.lock().is_never_answered(self.route) {
-            cluster.record_decline(self.worker.number, endpoint, zone, cause);
+        let may_be_poll = self.target.state.experience.lock().is_never_answered(self.route);
+        if declined.remarks.is_refusal {
+            cluster.record_rejection(self.worker.number, Rejection::SentBack);
+        } else if !may_be_poll {
+            cluster.record_decline(self.worker.number, endpoint, zone, declined.decline.cause);
         }
         self.spill.borrow_mut().get_or_insert(Spill { from: cluster, has_returned: false });
     }
@@ -198,7 +220,7 @@ impl<'a> Tally<'a> {
         &self,
         mut attempts: Pin<&mut impl Future<Output = Outcome>>,
     ) -> impl Future<Output = Outcome> {
-        let mut registered: Option<OpenConnection> = None;
+        let mut registered: Option<RoutedConnection> = None;
         poll_fn(move |context| {
             let polled = attempts.as_mut().poll(context);
             if polled.is_ready() || self.target.upload.is_none_or(|upload| upload.is_complete()) {
@@ -209,13 +231,13 @@ impl<'a> Tally<'a> {
             let Some(LastAttempt { cluster, endpoint: Some(endpoint), .. }) = &*last else { return Poll::Pending };
             registered.take_if(|open| !open.leads_to(endpoint));
             let open = registered.get_or_insert_with(|| {
-                self.worker.open_connections.register(self.target.placement(&cluster.cluster), Arc::clone(endpoint))
+                self.worker.connections.register_routed(self.target.placement(&cluster.cluster), Arc::clone(endpoint))
             });
             open.touch(true);
-            open.poll_closed(context).map(|reason| {
+            open.poll_closed(Waiter::Owner, context).map(|reason| {
                 // The cluster has not failed.
                 self.is_counted.set(true);
-                Outcome::failed(ResponseFlag::UpstreamConnectionTermination, reason.into())
+                Outcome::failed(ResponseFlag::UpstreamConnectionTermination, reason.details().into())
             })
         })
     }
@@ -228,21 +250,25 @@ impl<'a> Tally<'a> {
             Err(ResponseFlag::UpstreamRequestTimeout) => Ending::Unanswered,
             Err(_) => Ending::Error,
         };
+        let rejection = outcome.response.as_mut().ok().and_then(|response| take_rejection(response, ending));
         if self.is_counted.replace(true) {
             return;
         }
         let now = now();
         let last = self.last.take();
+        let wait = Upload::wait_until_answer(self.target.upload, now.saturating_sub(self.began));
         self.record_request(last.as_ref(), ending, now);
         // A mirrored copy earns no retries, and its latency is that of another release.
         if !self.target.is_mirror {
             let mut experience = self.target.state.experience.lock();
             if outcome.response.is_ok() {
-                let wait = Upload::wait_until_answer(self.target.upload, now.saturating_sub(self.began));
                 experience.answered(self.route, ending, wait, now);
             }
             if let Some(spill) = &*self.spill.borrow() {
-                experience.spilled(!spill.has_returned && ending == Ending::Success, now);
+                experience.spilled(!spill.has_returned && ending == Ending::Success && rejection.is_none(), now);
+            }
+            if let Some((last, rejection)) = last.as_ref().zip(rejection) {
+                last.cluster.record_rejection(self.worker.number, rejection);
             }
         }
         if let Ok(response) = &mut outcome.response
@@ -252,34 +278,60 @@ impl<'a> Tally<'a> {
         {
             let body = std::mem::replace(&mut response.body, Body::empty());
             response.body =
-                self.worker.open_connections.track(body, self.target.placement(&cluster.cluster), Arc::clone(endpoint));
+                self.worker.connections.track(body, self.target.placement(&cluster.cluster), Arc::clone(endpoint));
         }
         if let Some(last) = last.filter(|last| last.is_undecided) {
-            outcome.on_end = self.count_at_end(last);
+            let body = OpenBody::new(self.route, wait, now).filter(|_| !self.target.is_mirror && rejection.is_none());
+            outcome.on_end = OnEnd::new(now, self.count_at_end(last, body, self.declines_by_itself(outcome)));
         }
     }
 
-    /// Returns what counts a response whose body or trailers may still fail.
-    fn count_at_end(&self, last: LastAttempt) -> OnEnd {
+    /// Returns true if the sidecar of the endpoint keeps requests from a failing application, by caller and by route. The
+    /// default outlier detection is then only a shortcut.
+    fn declines_by_itself(&self, outcome: &Outcome) -> bool {
+        self.may_spill.get()
+            && self.target.policy.outlier_detection.rules.is_none()
+            && outcome.peer.as_ref().is_some_and(|peer| peer.knows_offers)
+            && outcome.response.as_ref().is_ok_and(|response| sidecar_failure(response).is_none())
+    }
+
+    /// Returns what counts a response whose body or trailers may still fail, or hang.
+    fn count_at_end(
+        &self,
+        last: LastAttempt,
+        mut body: Option<OpenBody>,
+        declines_by_itself: bool,
+    ) -> impl FnMut(BodyEvent, bool) + 'static {
         let Target { scope, port, is_mirror, .. } = *self.target;
         let state = Arc::clone(self.target.state);
         let subset = self.target.subset.map(Box::<str>::from);
         let is_remote = self.is_remote(&last);
         let counts_successes = self.target.policy.outlier_detection.rules.is_some();
         let worker = self.worker.number;
-        OnEnd::new(move |ending| {
+        move |event, is_rejected| {
+            let observed = body.as_mut().and_then(|body| state.experience.lock().observe_body(body, event, now()));
+            let ending = match event {
+                BodyEvent::Ended { ending, .. } => ending,
+                BodyEvent::Abandoned { .. } => observed.unwrap_or(Ending::Success),
+                _ => return,
+            };
             if ending.is_failure() && !is_mirror {
                 last.cluster.record_late_failure(worker, ending);
+            } else if is_rejected && !is_mirror {
+                last.cluster.record_rejection(worker, Rejection::Rejected);
+            }
+            if ending == Ending::Error && declines_by_itself && !blames(&state, &last) {
+                return;
             }
             let has_effect =
-                |endpoint: &Arc<EndpointStats>| ending.is_failure() || counts_successes || endpoint.has_failures();
-            if let Some(endpoint) = last.endpoint.filter(has_effect) {
+                |endpoint: &&Arc<EndpointStats>| ending.is_failure() || counts_successes || endpoint.has_failures();
+            if let Some(endpoint) = last.endpoint.as_ref().filter(has_effect) {
                 let hops = HopRecorder::default();
                 let target = Target::new(&state, scope, subset.as_deref(), port, &hops);
                 let result = if ending.is_failure() { RequestResult::Failure } else { RequestResult::Success };
-                target.observe(&endpoint, is_remote.then_some(&last.cluster.cluster), result);
+                target.observe(endpoint, is_remote.then_some(&last.cluster.cluster), result);
             }
-        })
+        }
     }
 
     fn wait(&self, now: Duration) -> Wait {
@@ -311,6 +363,20 @@ impl<'a> Tally<'a> {
             cluster.record_request(self.worker.number, ending, self.wait(now).duration(), is_spilled);
         }
     }
+}
+
+/// Returns true if an error speaks against the endpoint of an attempt, and not against the request.
+fn blames(state: &ServiceState, attempt: &LastAttempt) -> bool {
+    let endpoint = attempt.endpoint.as_ref().map_or(0, |endpoint| Arc::as_ptr(endpoint).addr());
+    state.experience.lock().blames(endpoint as u64, now())
+}
+
+/// Returns how a response has turned its request down, and removes the mark of a denial.
+fn take_rejection(response: &mut Response, ending: Ending) -> Option<Rejection> {
+    if ending != Ending::Throttled && !rejects(response) {
+        return None;
+    }
+    Some(if response.headers.remove(DENIED) { Rejection::Denied } else { Rejection::Rejected })
 }
 
 impl Drop for Tally<'_> {

@@ -25,7 +25,7 @@ use crate::{
             remote::{Protocol, RemotePoolKey},
         },
     },
-    worker::open_connections::Placement,
+    worker::routed::Placement,
 };
 
 static NO_RETRIES: Retries = {

@@ -19,9 +19,8 @@ use isthmus_mesh::{
 use crate::{
     protocol::response::Guard,
     routing::forward::{
-        ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Silence, StreamOpener, Target,
-        TriedUpstreams, candidates::choose_part, confirmation, debug_log, no_usable_endpoint, server_of,
-        wait_for_path::path_recovers,
+        ALL_EJECTED, Affinity, Candidates, Connecting, PriorityOrder, RateLimited, Restrictions, Silence, StreamOpener,
+        Target, TriedUpstreams, candidates::choose_part, confirmation, debug_log, no_usable_endpoint, server_of,
     },
     snapshot::Priorities,
     upstream::{
@@ -34,7 +33,7 @@ use crate::{
         path::PathState,
         pool::{Peer, remote::Protocol},
     },
-    worker::{Worker, open_connections::OpenConnection},
+    worker::{Worker, routed::RoutedConnection},
 };
 
 /// Endpoints of one remote cluster that may refuse a stream before the next priority gets it.
@@ -66,7 +65,7 @@ pub(crate) struct OpenedStream {
     /// Counts as an open request of the endpoint.
     pub(crate) guard: Guard,
     /// Counts as an open connection of its cluster. It is set once the attempts are over.
-    pub(crate) open: Option<OpenConnection>,
+    pub(crate) open: Option<RoutedConnection>,
     /// True if the client has waited for a switchover.
     pub(crate) was_held: bool,
 }
@@ -118,9 +117,10 @@ pub(crate) async fn open(
             opened = Box::pin(try_priorities(worker, &target, choice, hash, opening, &mut call)).await;
         }
     }
+    call.is_denied = opened.as_ref().is_ok_and(|opened| opened.peer.has_denied);
     let opened = opened?.unless_denied().map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail))?;
     let open = call.cluster.map(|upstream| {
-        worker.open_connections.register(target.placement(&upstream.cluster), Arc::clone(&opened.stats))
+        worker.connections.register_routed(target.placement(&upstream.cluster), Arc::clone(&opened.stats))
     });
     Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), open, ..opened })
 }
@@ -134,39 +134,19 @@ async fn try_priorities<'a>(
     call: &mut Call<'a>,
 ) -> Result<OpenedStream, (ResponseFlag, String)> {
     let mut last_error = None;
-    let mut rate_limited = RateLimited::default();
-    let list = &priorities.list;
-    let mut order = PriorityOrder::new(&worker.shared, list, chosen, hash).for_connection(target);
-    let mut has_waited = false;
+    let mut restrictions = Restrictions::default();
+    let mut order = PriorityOrder::new(&worker.shared, &priorities.list, chosen, hash).for_connection(target);
     let is_pinned = target.state.decision.is_some_and(|decision| decision.is_pinned);
-    let mut refused_by: Option<&ClusterName> = None;
     loop {
-        let Some(index) = order.advance() else {
-            // As a request does, a connection waits once for a path, which may be missing only between two gateways'
-            // restarts. It remains one call.
-            if std::mem::replace(&mut has_waited, true) || !path_recovers(worker, list).await {
-                break;
-            }
-            order = PriorityOrder::new(&worker.shared, list, chosen, hash).for_connection(target);
-            continue;
-        };
-        // A connection that has only met a rate limit must not spill into a cluster that was failed over.
-        if last_error.is_none() && rate_limited.blocks_fallback(list, chosen, index) {
-            continue;
-        }
-        let Some((priority, upstream)) = priorities.get(index) else { continue };
-        // A server that restarts must not leave the pools of its clients at a standby. Control decides when a pin gives way.
-        if is_pinned && list.traffic(index) <= 0.0 && refused_by.is_some_and(|cluster| *cluster != upstream.cluster) {
-            continue;
-        }
-        // A connection counts as one request, which ends when the connection is open.
-        let attempt = match upstream.start_attempt(worker.number) {
-            Ok(attempt) => attempt,
-            Err(limit) => {
-                rate_limited.add(target, &upstream.cluster, limit);
+        let Some(index) = order.advance(&restrictions) else {
+            if order.restart_with_new_path().await {
                 continue;
             }
+            break;
         };
+        let Some((priority, upstream)) = priorities.get(index) else { continue };
+        // A connection counts as one request, which ends when the connection is open.
+        let Some(attempt) = restrictions.start_attempt(target, upstream, worker.number) else { continue };
         let candidates = Candidates { target, priority, balancer: priorities.balancers.get(index), hash };
         let mut silence = None;
         let opened = match &priority.scope {
@@ -196,15 +176,16 @@ async fn try_priorities<'a>(
         if silence != Some(Silence::Overdue) {
             attempt.finish(opened.is_err());
         }
-        refused_by = silence.is_none().then_some(&upstream.cluster);
         call.cluster = Some(upstream);
         call.set_failed(opened.is_err());
         match opened {
             Ok(opened) => return Ok(opened),
             Err(detail) => last_error = Some(detail),
         }
+        restrictions.has_failed = true;
+        restrictions.refused_by = (is_pinned && silence.is_none()).then(|| upstream.cluster.clone());
     }
-    Err(failure(target, &rate_limited, last_error))
+    Err(failure(target, &restrictions.rate_limited, last_error))
 }
 
 fn failure(target: &Target<'_>, rate_limited: &RateLimited, last_error: Option<String>) -> (ResponseFlag, String) {

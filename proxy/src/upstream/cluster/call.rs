@@ -20,6 +20,9 @@ pub(super) struct CallCounters {
     failed: AtomicU32,
     unanswered: AtomicU32,
     spilled: AtomicU32,
+    denied: AtomicU32,
+    rejected: AtomicU32,
+    sent_back: AtomicU32,
     connections: AtomicU32,
     latency: [AtomicU32; LATENCY_BUCKETS],
 }
@@ -31,6 +34,9 @@ impl CallCounters {
         calls.failed += take(&self.failed);
         calls.unanswered += take(&self.unanswered);
         calls.spilled += take(&self.spilled);
+        calls.denied += take(&self.denied);
+        calls.rejected += take(&self.rejected);
+        calls.sent_back += take(&self.sent_back);
         calls.connections += take(&self.connections);
         calls.latency.resize(LATENCY_BUCKETS, 0);
         calls.latency.iter_mut().zip(&self.latency).for_each(|(sum, count)| *sum += take(count));
@@ -46,7 +52,29 @@ impl CallCounters {
     }
 }
 
+/// How a cluster has turned a call down without failing.
+#[derive(Clone, Copy)]
+pub(crate) enum Rejection {
+    /// The server's proxy has denied it.
+    Denied,
+    /// It has got another 4xx.
+    Rejected,
+    /// It had spilled there, and goes back to its first choice.
+    SentBack,
+}
+
 impl UpstreamCluster {
+    pub(crate) fn record_rejection(&self, worker: usize, rejection: Rejection) {
+        let Some(counters) = self.counters_of(worker) else { return };
+        let count = match rejection {
+            Rejection::Denied => &counters.calls.denied,
+            Rejection::Rejected => &counters.calls.rejected,
+            Rejection::SentBack => &counters.calls.sent_back,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+        counters.has_changed.store(true, Ordering::Release);
+    }
+
     /// Counts a request. `is_spilled`: another cluster has declined it.
     pub(crate) fn record_request(&self, worker: usize, ending: Ending, latency: Duration, is_spilled: bool) {
         let Some(counters) = self.counters_of(worker) else { return };
@@ -65,13 +93,14 @@ impl UpstreamCluster {
 pub(crate) struct Call<'a> {
     /// The cluster of the last attempt. A call without one is a refusal, which its service counts.
     pub(crate) cluster: Option<&'a UpstreamCluster>,
+    pub(crate) is_denied: bool,
     failed: bool,
     worker: usize,
 }
 
 impl Call<'_> {
     pub(crate) fn connection(worker: usize) -> Self {
-        Self { cluster: None, failed: false, worker }
+        Self { cluster: None, is_denied: false, failed: false, worker }
     }
 
     pub(crate) fn set_failed(&mut self, failed: bool) {
@@ -84,6 +113,7 @@ impl Drop for Call<'_> {
         let Some(counters) = self.cluster.and_then(|cluster| cluster.counters_of(self.worker)) else { return };
         counters.calls.connections.fetch_add(1, Ordering::Relaxed);
         counters.calls.failed.fetch_add(u32::from(self.failed), Ordering::Relaxed);
+        counters.calls.denied.fetch_add(u32::from(self.is_denied), Ordering::Relaxed);
         counters.has_changed.store(true, Ordering::Release);
     }
 }

@@ -109,3 +109,27 @@ async fn upgrades_leave_an_endpoint_that_fails() {
     }
     assert!(mesh.echo.take().iter().filter(|one| one.workload == "details-v1").count() <= REQUESTS / 3);
 }
+
+#[tokio::test]
+async fn a_session_stays_at_an_endpoint_that_fails_and_leaves_one_that_answers_nothing() {
+    let balancer =
+        "loadBalancer: {consistentHash: {httpHeaderName: x-user}}, outlierDetection: {consecutive5xxErrors: 0}";
+    let mesh = YamlMesh::start(&policy("details", balancer)).await;
+    let client = &mesh.clients("details")[0];
+    let user = ("x-user", "ann");
+    let home = client.get("/", &[user]).await.received().workload;
+    let fails = format!("x-status-{home}");
+    for status in ["500", "200"] {
+        for _ in 0..REQUESTS {
+            assert_eq!(client.send("POST", "/", &[user, (&fails, status)], "order").await.received().workload, home);
+        }
+    }
+    let hangs = format!("x-hang-{home}");
+    let headers = [user, (hangs.as_str(), "1")];
+    eventually("the session is answered elsewhere", || async {
+        let impatient = || tokio::time::timeout(Duration::from_secs(1), client.send("POST", "/", &headers, "order"));
+        let replies = join_all((0..8).map(|_| impatient())).await;
+        if replies.iter().all(Result::is_ok) { Ok(()) } else { Err(format!("{replies:?}")) }
+    })
+    .await;
+}

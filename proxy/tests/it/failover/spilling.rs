@@ -2,17 +2,22 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicUsize, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
+use std::time::Duration;
 
-use isthmus_mesh::model::FailoverTier;
+use futures_util::future::join_all;
+use isthmus_mesh::model::{
+    FailoverTier, Resource,
+    security::{Security, Target, Targeted, authorization::AuthorizationPolicy},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
 
 use super::{DETAILS, TestMesh, URL, server_sidecar};
-use crate::support::{PORT, Sidecar, eventually, http, metric, tier};
+use crate::support::{Cluster, PORT, Sidecar, eventually, failover_decision, http, metric, tier};
 
 const ERROR: &str = "HTTP/1.1 500 Broken\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
@@ -103,6 +108,87 @@ async fn a_response_that_breaks_off_is_blamed_on_the_upstream() {
         let flagged = metric(&north.metrics().await, "istio_requests_total", "response_flags=\"UPE\"");
         let errors = mesh.east.fake_control.load_report(DETAILS, "north").errors;
         if flagged > 0 && errors > 0 { Ok(()) } else { Err(format!("{flagged} flagged, {errors} errors")) }
+    })
+    .await;
+}
+
+/// Lets the sidecars of a cluster deny all requests.
+async fn deny_all(cluster: &Cluster) {
+    eventually("the sidecar follows its control", || async {
+        (cluster.fake_control.streams() == 1).then_some(()).ok_or("not yet".to_owned())
+    })
+    .await;
+    let denial =
+        Targeted { targets: vec![Target::default()], policy: AuthorizationPolicy::deny_all("bookinfo", "all") };
+    let security = Security { namespace: Some("bookinfo".into()), authorization: vec![denial], ..Security::default() };
+    cluster.fake_control.apply(&[&Resource::Security(security.into())], vec![]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_spilled_request_that_is_denied_goes_back_and_a_denial_at_the_first_choice_is_final() {
+    let mesh = TestMesh::new(64, Some("west-1")).await;
+    deny_all(&mesh.west).await;
+    let (_north, requests) = north_answers(&mesh, ERROR).await;
+    let client = client_of_north(&mesh, by_distance(&mesh), &requests).await;
+    let calls_to_west = || mesh.east.fake_control.load_report(DETAILS, "west").calls.unwrap_or_default();
+    eventually("west has sent a request back", || async {
+        let (status, _) = http::request("POST", client.port(15080), URL).await?;
+        assert!(status.contains(" 500"), "{status}");
+        (calls_to_west().sent_back > 0).then_some(()).ok_or("not yet".to_owned())
+    })
+    .await;
+    let west_first = by_distance(&mesh).into_iter().rev().collect();
+    mesh.east.fake_control.apply(&[&failover_decision(west_first, None)], vec![]).await;
+    eventually("a denial reaches the client and control", || async {
+        let (status, _) = http::request("POST", client.port(15080), URL).await?;
+        if status.contains(" 403") && calls_to_west().denied > 0 { Ok(()) } else { Err(status) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_call_that_an_application_has_begun_is_retried_only_in_its_cluster() {
+    let mesh = TestMesh::new(65, Some("west-1")).await;
+    let unavailable = "HTTP/1.1 200 OK\r\ngrpc-status: 14\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+    let (_north, requests) = north_answers(&mesh, unavailable).await;
+    let tiers = vec![tier(&mesh.north, 1.0, None), tier(&mesh.west, 1.0, None)];
+    let client = client_of_north(&mesh, tiers, &requests).await;
+    requests.store(0, Ordering::Relaxed);
+    assert_eq!(served_by_west(&client, 1).await, 0);
+    assert_eq!(requests.load(Ordering::Relaxed), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_leave_a_cluster_that_hangs_after_the_heads_of_its_responses() {
+    let mesh = TestMesh::new(66, Some("west-1")).await;
+    let north = server_sidecar(&mesh.north, &mesh.east, "north-1", mesh.index).await;
+    let listener = TcpListener::bind(north.port(PORT)).await.unwrap();
+    let requests = Arc::<AtomicUsize>::default();
+    let hangs = Arc::<AtomicBool>::default();
+    let state = (Arc::clone(&requests), Arc::clone(&hangs));
+    tokio::spawn(async move {
+        while let Ok((mut tcp, _)) = listener.accept().await {
+            let (requests, hangs) = state.clone();
+            tokio::spawn(async move {
+                let _ = tcp.read(&mut [0; 4096]).await;
+                requests.fetch_add(1, Ordering::Relaxed);
+                let _ =
+                    tcp.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\nconnection: close\r\n\r\n").await;
+                // A model takes a moment for its first token.
+                tokio::time::sleep(Duration::from_millis(if hangs.load(Ordering::Relaxed) { 3_600_000 } else { 30 }))
+                    .await;
+                let _ = tcp.write_all(b"5\r\ntoken\r\n0\r\n\r\n").await;
+            });
+        }
+    });
+    let client = client_of_north(&mesh, by_distance(&mesh), &requests).await;
+    served_by_west(&client, 20).await;
+    hangs.store(true, Ordering::Relaxed);
+    eventually("west serves most requests, and control learns of the hang", || async {
+        let impatient = || tokio::time::timeout(Duration::from_secs(1), served_by_west(&client, 1));
+        let served: usize = join_all((0..10).map(|_| impatient())).await.into_iter().flatten().sum();
+        let unanswered = mesh.east.fake_control.load_report(DETAILS, "north").calls.map_or(0, |calls| calls.unanswered);
+        if served >= 8 && unanswered > 0 { Ok(()) } else { Err(format!("{served} served, {unanswered} unanswered")) }
     })
     .await;
 }

@@ -10,8 +10,8 @@ const MIN_FAILURES: u32 = 3;
 pub(super) const MEMORY: Duration = Duration::from_secs(20);
 /// A history in which only some requests failed is kept up to this many times as long.
 const MAX_MEMORIES: u32 = 4;
-/// How long a success says that all is well.
-const FRESH: Duration = Duration::from_secs(2);
+/// The longest ejection by outlier detection, in which an endpoint gets no requests.
+const MAX_EJECTION: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct History {
@@ -47,9 +47,9 @@ impl History {
         self.failed != 0
     }
 
-    /// Returns true if the last eight requests have succeeded, and not long ago.
-    pub(super) fn is_doing_well(&self, now: Duration) -> bool {
-        self.requests >= 8 && self.failures(8) == 0 && now < self.updated_at + FRESH
+    /// Returns true if all of the last requests have failed, and the time since may have been an ejection.
+    pub(super) fn may_still_be_broken(&self, now: Duration) -> bool {
+        self.percent() == 100 && now < self.updated_at + MAX_EJECTION
     }
 
     /// Returns the failures among the `last` requests, of which there are 1 to 64.

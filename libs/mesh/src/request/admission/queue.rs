@@ -6,6 +6,9 @@
 //!
 //! An application that sheds load with 429 keeps its queue below that limit. Its own limit is learnt from where it sheds.
 //!
+//! A queue delays every request. If one is answered in its usual time while most of those before it stay open, these are slow
+//! queries or idle streams, and are written off.
+//!
 //! Routes of very different speed are counted apart. Otherwise 200 open long polls would hide a queue of 200 fast requests.
 
 use std::time::Duration;
@@ -53,6 +56,8 @@ pub(super) struct Place {
     generation: u32,
     /// The requests that were open before it.
     ahead: u32,
+    /// The requests that had left before it came.
+    departures: u32,
     /// True if it has probably had to wait for others.
     pub(super) has_queued: bool,
     is_probe: bool,
@@ -61,6 +66,7 @@ pub(super) struct Place {
 #[derive(Clone, Copy, Debug, Default)]
 struct Queue {
     open: u32,
+    departures: u32,
     /// Changes when the open requests are written off.
     generation: u32,
     /// `rate × usual`, as of `updated_at`.
@@ -163,7 +169,7 @@ impl Queues {
         if f64::from(queue.open) >= limit {
             queue.full_since.get_or_insert(now);
         }
-        Some(Place { usual, generation: queue.generation, ahead, has_queued, is_probe })
+        Some(Place { usual, generation: queue.generation, ahead, departures: queue.departures, has_queued, is_probe })
     }
 
     pub(super) fn answered(&mut self, place: &Place, latency: Duration, ending: Ending, now: Duration) {
@@ -187,8 +193,10 @@ impl Queues {
         if !has_queued {
             queue.idle_slowdown.add(latency / usual, now);
         }
-        // The request has overtaken those that hang. They may never end, and must not keep the pod closed for good.
-        if is_probe && latency < MIN_SLOWDOWN * usual + MIN_DELAY {
+        let overtaken = place.ahead.saturating_sub(queue.departures.wrapping_sub(place.departures));
+        // The requests that it has overtaken may never end, and must not keep the pod closed for good.
+        let has_overtaken = is_probe || f64::from(overtaken) > queue.limit(usual, now) / 2.0;
+        if has_overtaken && latency < MIN_SLOWDOWN * usual + MIN_DELAY {
             *queue = Queue { generation: queue.generation.wrapping_add(1), open: 0, full_since: None, ..*queue };
         }
     }
@@ -218,6 +226,7 @@ impl Queue {
         let limit = self.limit(usual, now);
         self.parallelism += work / (RATE_MEMORY * usual);
         self.open = self.open.saturating_sub(1);
+        self.departures = self.departures.wrapping_add(1);
         if f64::from(self.open) <= limit / 2.0 {
             self.full_since = None;
         }

@@ -96,3 +96,29 @@ fn one_caller_that_ends_its_stream_early_does_not_hide_a_hang_from_the_others() 
     }
     assert!(routes.abandoned(chat, Wait::WhileSending(Duration::from_secs(1)), false, Duration::from_secs(1)));
 }
+
+#[test]
+fn words_that_never_come_back_share_a_route_and_a_poll_gets_its_own() {
+    let mut routes = RouteLatencies::default();
+    let slug = |number: u32| String::from_iter(number.to_string().bytes().map(|digit| char::from(digit + 49)));
+    let mut overdue_polls = 0;
+    for number in 0..3000 {
+        let now = FAST * number;
+        let page = routes.classify(RouteClass::of(format!("/users/{}/{}", slug(number), slug(number * 7)).as_bytes()));
+        assert!(number < 20 || routes.usual(page).is_some_and(|usual| usual < 4 * FAST), "page {number}");
+        routes.answered(page, AfterRequest(FAST), false, now);
+        if number > 100 && number % 3 == 0 {
+            let poll = routes.classify(RouteClass::of(format!("/users/{}/poll", slug(number)).as_bytes()));
+            overdue_polls += u32::from(routes.abandoned(poll, AfterRequest(2 * SECOND), false, now));
+        }
+    }
+    assert!(overdue_polls <= u32::from(MIN_REQUESTS), "{overdue_polls}");
+}
+
+#[test]
+fn a_short_timeout_shows_a_failure_once_nothing_is_answered() {
+    let mut routes = RouteLatencies::default();
+    let now = answer(&mut routes, 40, FAST, Duration::ZERO);
+    let overdue = [(); 5].map(|()| routes.abandoned(orders(), AfterRequest(2 * FAST), false, now));
+    assert_eq!(overdue, [false, false, false, true, true]);
+}

@@ -142,8 +142,10 @@ impl Attempts<'_> {
         let trace = self.target.trace().map(|trace| (trace, trace.select_attempt(None)));
         // A hedge is in a hurry, and asks nobody whether it is welcome.
         let makes_offers = std::mem::take(&mut self.offers.is_on);
+        let are_possible = std::mem::take(&mut self.offers.are_possible);
         let winner = self.race(pin!(first.unless_lost(sending)), destinations).await;
         self.offers.is_on = makes_offers;
+        self.offers.are_possible = are_possible;
         let has_first_won = matches!(winner, Winner::First(_));
         if let Some((trace, spans_of_first)) = trace {
             let spans_of_hedge = trace.select_attempt(spans_of_first);

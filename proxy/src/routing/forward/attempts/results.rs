@@ -2,7 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use isthmus_mesh::request::{response_flag::ResponseFlag, retry::Retry};
+use isthmus_mesh::request::{
+    response_flag::ResponseFlag,
+    retry::{AttemptEnd, Retry},
+};
 
 use super::Attempts;
 use crate::{
@@ -56,6 +59,9 @@ impl Attempts<'_> {
         };
         debug_log::retry(target, self.retry_state.attempts, end, decision);
         if let Ok(retry) = decision {
+            if end == Some(AttemptEnd::TimedOut) {
+                self.offers.renew_after_timeout(request, self.tally);
+            }
             if let Some(upload) = target.upload {
                 upload.await_retry();
             }
@@ -109,7 +115,7 @@ impl Attempts<'_> {
         if self.retry_state.is_retried() {
             self.worker.shared.admissions.note_failed_retries(now());
         }
-        if self.retry_state.attempts == 0 && self.offers.declines.is_none() {
+        if self.retry_state.attempts == 0 && !self.offers.was_declined {
             self.target.record_refusal();
         }
         // The client gets the last response of an application rather than an error of the proxy.
@@ -118,7 +124,7 @@ impl Attempts<'_> {
             return Outcome { flag, ..*outcome };
         }
         let last_error = self.last_error.as_ref().map(|error| error.detail.as_str());
-        if let Some(detail) = self.rate_limited.describe(&self.target.state.service.name, last_error) {
+        if let Some(detail) = self.restrictions.rate_limited.describe(&self.target.state.service.name, last_error) {
             return Outcome::failed(ResponseFlag::UpstreamOverflow, detail);
         }
         Outcome::from_error(self.last_error.take().unwrap_or_else(AttemptError::no_endpoint))

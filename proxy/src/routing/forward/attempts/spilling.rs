@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use isthmus_mesh::request::{
-    offer::Decline,
+    admission::Declined,
     priority::{Priority, Scope},
     response_flag::ResponseFlag,
 };
@@ -21,22 +21,29 @@ impl Attempts<'_> {
     /// Takes a declined attempt back. Continues if another endpoint of the same priority is to be asked.
     pub(super) fn after_decline(
         &mut self,
-        decline: Decline,
+        declined: &Declined,
         priority: &Priority,
         tried: &mut TriedUpstreams,
     ) -> ControlFlow<Tried> {
         self.retry_state.attempts -= 1;
         self.target.uncount_attempt();
         if let Some(trace) = self.target.trace() {
-            trace.fail_attempt(&format!("declined, because {}", decline.describe()));
+            trace.fail_attempt(&format!("declined, because {}", declined.describe()));
         }
         // Only a pod whose memory has run out since the offer was made has dropped the body.
         if !self.request.body.reserve() {
-            let detail = format!("the endpoint has declined the request, because {}", decline.describe());
+            let detail = format!("the endpoint has declined the request, because {}", declined.describe());
             return ControlFlow::Break(Tried::Final(Outcome::failed(ResponseFlag::UpstreamOverflow, detail)));
         }
         if let Some(upload) = self.target.upload {
             upload.await_retry();
+        }
+        if self.offers.declines.is_none() {
+            // The request belongs to a session that stays, so the same endpoint gets it again without being asked.
+            self.tally.return_to_first_choice();
+            tried.local.pop();
+            tried.remote.pop();
+            return ControlFlow::Continue(());
         }
         tried.declined += 1;
         tried.may_repeat = false;
@@ -56,7 +63,7 @@ impl Attempts<'_> {
         let targets: Vec<_> = list.spill_targets(from).filter(|index| self.may_spill(from, *index)).collect();
         let mut order = PriorityOrder::of_spill(&worker.shared, list, targets.clone());
         // A cluster at its rate limit is like one that declines, and is not what the request fails by.
-        let rate_limited = std::mem::take(&mut self.rate_limited);
+        let rate_limited = std::mem::take(&mut self.restrictions.rate_limited);
         for index in targets {
             if !self.offers.may_ask(0, false) || self.retry_state.attempts >= MAX_FAILED_ATTEMPTS {
                 break;
@@ -66,9 +73,12 @@ impl Attempts<'_> {
                 return ControlFlow::Break(outcome);
             }
         }
-        self.rate_limited = rate_limited;
+        self.restrictions.rate_limited = rate_limited;
         self.offers.is_on = false;
         let Some(declines) = self.offers.declines.as_deref() else { return ControlFlow::Continue(from) };
+        if self.offers.follows_timeout && declines.ends_in_queue() {
+            return ControlFlow::Break(self.failure());
+        }
         if list.fails_when_full() && declines.is_full() && self.last_response.is_none() {
             let service = &self.target.state.service.name;
             let detail = format!("no endpoint of {service} has room, and its FailoverPolicy says whenFull: Fail");
@@ -81,6 +91,9 @@ impl Attempts<'_> {
     }
 
     fn may_spill(&self, from: usize, to: usize) -> bool {
+        if !self.priorities.get(to).is_some_and(|(_, upstream)| self.restrictions.allow_cluster(&upstream.cluster)) {
+            return false;
+        }
         let priorities = self.priorities.list.priorities();
         let Some(Scope::Remote(cluster)) = priorities.get(to).map(|priority| &priority.scope) else { return true };
         // The analysis of a canary may read this proxy's metrics, and would take the successes of another cluster's stable

@@ -1,11 +1,14 @@
 //! Reviews of open connections, in virtual time.
 
+use std::task::{Context, Poll, Waker};
+
 use isthmus_http::{
     Body,
     body::{Length, Polled, Stream},
 };
 
 use super::*;
+use crate::{metrics::catalog, worker::connections::ClosedCounts};
 
 const MOVE: Verdict = Verdict::Move(Duration::from_secs(20));
 
@@ -15,18 +18,18 @@ fn placement() -> Placement {
     Placement { service, cluster, scope: HostScope::ClusterSet, subset: None, port: 5432, is_to_pod: false }
 }
 
-fn review(all: &OpenConnections, second: u64, verdict: Verdict) -> u32 {
-    all.review(Duration::from_secs(second), |_, _| verdict).counts.values().map(|count| count.open).sum()
+fn registry(closed: &Arc<ClosedCounts>) -> Rc<Connections> {
+    Connections::new(catalog::TERMINATED.create().unwrap(), Arc::clone(closed))
 }
 
-fn is_closed(open: &OpenConnection) -> bool {
-    open.poll_closed(&Context::from_waker(Waker::noop())).is_ready()
+fn review(all: &Connections, second: u64, verdict: Verdict) -> u32 {
+    all.review_routed(Duration::from_secs(second), |_, _| verdict).counts.values().map(|count| count.open).sum()
 }
 
 #[test]
 fn a_connection_counts_after_a_second_and_until_it_ends() {
-    let all = Rc::<OpenConnections>::default();
-    let open = all.register(placement(), Arc::default());
+    let all = registry(&Arc::default());
+    let open = all.register_routed(placement(), Arc::default());
     assert_eq!([0, 1].map(|second| review(&all, second, Verdict::Stay)), [0, 1]);
     drop(open);
     assert_eq!(review(&all, 2, Verdict::Stay), 0);
@@ -34,15 +37,19 @@ fn a_connection_counts_after_a_second_and_until_it_ends() {
 
 #[test]
 fn a_running_query_is_awaited_and_a_cancelled_drain_closes_nothing() {
-    let all = Rc::<OpenConnections>::default();
-    let open = all.register(placement(), Arc::default());
+    let closed = Arc::default();
+    let all = registry(&closed);
+    let open = all.register_routed(placement(), Arc::default());
     open.touch(true);
     for (second, verdict) in [(0, MOVE), (1, MOVE), (10, MOVE), (30, Verdict::Stay), (40, MOVE), (49, MOVE)] {
         review(&all, second, verdict);
-        assert!(!is_closed(&open), "{second}");
+        assert!(!open.is_closed(), "{second}");
     }
     review(&all, 60, MOVE);
-    assert!(is_closed(&open));
+    assert!(open.is_closed());
+    review(&all, 61, MOVE);
+    let [report] = &closed.take()[..] else { panic!("not one report") };
+    assert_eq!((report.service.as_str(), report.reason.as_str(), report.count), ("shop/db", "moved", 1));
 }
 
 #[test]
@@ -53,7 +60,7 @@ fn a_silent_stream_to_a_forbidden_cluster_breaks_without_blame_for_its_server() 
             Poll::Pending
         }
     }
-    let all = Rc::<OpenConnections>::default();
+    let all = registry(&Arc::default());
     let mut body = all.track(Body::from_stream(Length::Unknown, Box::new(Silent)), placement(), Arc::default());
     let mut context = Context::from_waker(Waker::noop());
     assert!(body.poll_frame(&mut context).is_pending());

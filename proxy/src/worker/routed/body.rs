@@ -11,13 +11,16 @@ use isthmus_http::{
     body::{Polled, Stream},
 };
 
-use super::{OpenConnection, OpenConnections, Placement};
-use crate::upstream::endpoint_stats::EndpointStats;
+use super::{Placement, RoutedConnection};
+use crate::{
+    upstream::endpoint_stats::EndpointStats,
+    worker::connections::{Connections, Waiter},
+};
 
 /// A body that ends within this many frames and never waits is not registered, as most unary gRPC responses.
 const FREE_FRAMES: u8 = 4;
 
-impl OpenConnections {
+impl Connections {
     /// Returns a body that counts as an open connection, and breaks when that is closed.
     pub(crate) fn track(self: &Rc<Self>, body: Body, placement: Placement, endpoint: Arc<EndpointStats>) -> Body {
         let unregistered = Some((Rc::clone(self), placement, endpoint));
@@ -27,9 +30,9 @@ impl OpenConnections {
 
 struct Tracked {
     stream: Box<dyn Stream>,
-    unregistered: Option<(Rc<OpenConnections>, Placement, Arc<EndpointStats>)>,
+    unregistered: Option<(Rc<Connections>, Placement, Arc<EndpointStats>)>,
     frames: u8,
-    open: Option<OpenConnection>,
+    open: Option<RoutedConnection>,
 }
 
 impl Stream for Tracked {
@@ -38,11 +41,11 @@ impl Stream for Tracked {
         self.frames = self.frames.saturating_add(1);
         let may_be_long = polled.is_pending() || self.frames > FREE_FRAMES;
         if let Some((all, placement, endpoint)) = self.unregistered.take_if(|_| may_be_long) {
-            self.open = Some(all.register(placement, endpoint));
+            self.open = Some(all.register_routed(placement, endpoint));
         }
         let Some(open) = &self.open else { return polled };
-        if let Poll::Ready(reason) = open.poll_closed(context) {
-            return Poll::Ready(Some(Err(BodyError::abandoned(reason))));
+        if let Poll::Ready(reason) = open.poll_closed(Waiter::Owner, context) {
+            return Poll::Ready(Some(Err(BodyError::abandoned(reason.details()))));
         }
         if polled.is_ready() {
             open.touch(false);

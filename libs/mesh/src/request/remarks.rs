@@ -1,0 +1,79 @@
+//! The words that follow an [offer or a decline](super::offer) since release 0.5.0. Earlier releases skip them.
+
+use std::{borrow::Cow, fmt::Write as _, time::Duration};
+
+/// What an offer or a decline says beyond its own fields. Its text is like `body=400 rejects=3`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Remarks {
+    /// Of an offer: about how long such a response usually takes after its head.
+    pub body: Option<Duration>,
+    /// The percentage of such requests that the application of the first choice rejects with a 4xx, if that is known.
+    pub rejected_percent: Option<u8>,
+    /// True if the wait that the decline states is one after the head of the response.
+    pub waits_after_head: bool,
+    /// Of a decline: the endpoint denies or rejects what the first choice accepts.
+    pub is_refusal: bool,
+}
+
+/// A shorter body needs no mention. So the offers of most requests stay the same few texts.
+const MIN_BODY: Duration = Duration::from_millis(25);
+
+impl Remarks {
+    /// Reads them from the text of an offer or a decline.
+    #[must_use]
+    pub fn parse(text: &[u8]) -> Self {
+        let mut remarks = Self::default();
+        for word in text.split(|byte| *byte == b' ').skip(1).filter_map(|word| str::from_utf8(word).ok()) {
+            match word.split_once('=').unwrap_or((word, "")) {
+                ("body", millis) => remarks.body = millis.parse::<u32>().ok().map(u64::from).map(Duration::from_millis),
+                ("rejects", percent) => {
+                    remarks.rejected_percent = percent.parse().ok().filter(|percent| *percent <= 100)
+                }
+                ("after_head", _) => remarks.waits_after_head = true,
+                ("refused", _) => remarks.is_refusal = true,
+                _ => {}
+            }
+        }
+        remarks
+    }
+
+    /// Adds them to the text of an offer or a decline.
+    #[must_use]
+    pub fn append_to(&self, mut text: Cow<'static, str>) -> Cow<'static, str> {
+        if let Some(body) = self.body.filter(|body| *body >= MIN_BODY) {
+            // Rounded, so that HTTP/2 can index the header.
+            let _ = write!(text.to_mut(), " body={}", body.as_millis().next_power_of_two());
+        }
+        if let Some(percent) = self.rejected_percent {
+            let _ = write!(text.to_mut(), " rejects={percent}");
+        }
+        if self.waits_after_head {
+            text.to_mut().push_str(" after_head");
+        }
+        if self.is_refusal {
+            text.to_mut().push_str(" refused");
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::offer::{Decline, Offer};
+
+    #[test]
+    fn they_pass_beside_the_texts_that_earlier_releases_read() {
+        let body = Some(Duration::from_millis(512));
+        let remarks = Remarks { body, rejected_percent: Some(3), waits_after_head: true, is_refusal: true };
+        for plain in ["200", "200 overloaded 0 450"] {
+            let text = remarks.append_to(plain.into());
+            assert_eq!(text, format!("{plain} body=512 rejects=3 after_head refused"));
+            assert_eq!(Remarks::parse(text.as_bytes()), remarks);
+            assert_eq!(Offer::parse(text.as_bytes()), Offer::parse(plain.as_bytes()));
+        }
+        assert_eq!(Decline::parse(&remarks.append_to("failing 5 0".into())), Decline::parse("failing 5 0"));
+        assert_eq!(Remarks::parse(b"200 body=-1 rejects=101 later"), Remarks::default());
+    }
+}
