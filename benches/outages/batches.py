@@ -16,10 +16,17 @@ from mesh import Mesh
 from oracle import Oracle
 from results import MachineLoad, Results
 from trial import Trial
-from way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, ORACLE, WHEN_FULL, Way
+from way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, NEVER, ORACLE, WHEN_FULL, Way
 
 # The ways that a program carries. The oracle needs none.
-PROGRAMS = {ISTHMUS: "isthmus", WHEN_FULL: "isthmus", BASELINE: "baseline", ENVOY_FLAT: "envoy", ENVOY_TUNED: "envoy"}
+PROGRAMS = {
+    ISTHMUS: "isthmus",
+    WHEN_FULL: "isthmus",
+    NEVER: "isthmus",
+    BASELINE: "baseline",
+    ENVOY_FLAT: "envoy",
+    ENVOY_TUNED: "envoy",
+}
 
 
 @dataclass(frozen=True)

@@ -25,6 +25,7 @@ async def write_reply(reply: Reply, connection: Connection) -> None:
         connection.write(b"HTTP/1.1 %d -\r\ncontent-length: 0\r\n\r\n" % reply.status)
         return
     connection.write(b"HTTP/1.1 %d -\r\ntransfer-encoding: chunked\r\n\r\n" % reply.status)
+    await asyncio.sleep(reply.first_pause)
     for _ in range(reply.chunks):
         await asyncio.sleep(reply.pause)
         connection.write(b"5\r\nevent\r\n")

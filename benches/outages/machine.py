@@ -3,6 +3,7 @@
 import asyncio
 import os
 import resource
+import signal
 import time
 from pathlib import Path
 
@@ -51,3 +52,12 @@ async def watch(seconds: float) -> MachineLoad:
         lag_max_ms=round(1000 * lags[-1]),
         cpu_percent=round(100 * (1 - idle_share)),
     )
+
+
+def prepare_process() -> None:
+    # Each request that hangs keeps a connection open.
+    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    # SIGTERM has to stop the mesh too, as Ctrl-C does. A shell starts its background jobs with SIGINT ignored.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))

@@ -18,14 +18,23 @@ from pods import Endpoint, Service
 from sockets import Sockets
 from topology import CLUSTERS, POD_VERSION, WORKLOADS, Workload
 from traffic import Request
-from way import WHEN_FULL, BenchmarkError, Deployment
+from way import NEVER, WHEN_FULL, BenchmarkError, Deployment
 
 NAMESPACE = "bookinfo"
 PROXY_PORT = 15080
 # The ports of the services lie below those that the kernel gives to outgoing connections.
 FIRST_PORT = 20000
 READY_SECONDS = 90
-API_VERSIONS = {"Service": "v1", "ServiceExport": "multicluster.x-k8s.io/v1alpha1", "FailoverPolicy": "isthmus.dev/v1alpha1"}
+API_VERSIONS = {
+    "Service": "v1",
+    "ServiceExport": "multicluster.x-k8s.io/v1alpha1",
+    "FailoverPolicy": "isthmus.dev/v1alpha1",
+    "VirtualService": "networking.istio.io/v1",
+    "DestinationRule": "networking.istio.io/v1",
+    "AuthorizationPolicy": "security.istio.io/v1",
+}
+# The FailoverPolicy of the ways that have one.
+POLICIES = {WHEN_FULL: {"whenFull": "Fail"}, NEVER: {"spill": "Never"}}
 
 
 def manifest(kind: str, name: str, spec: dict[str, Any]) -> str:
@@ -33,15 +42,15 @@ def manifest(kind: str, name: str, spec: dict[str, Any]) -> str:
     return json.dumps({"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": metadata, "spec": spec})
 
 
-def when_full_policy(service: str) -> str:
-    return manifest("FailoverPolicy", service, {"services": {"names": [service]}, "whenFull": "Fail"})
+def policy(service: str, way: str) -> str:
+    return manifest("FailoverPolicy", service, {"services": {"names": [service]}, **POLICIES[way]})
 
 
 def knows_when_full(binary: Path) -> bool:
     """An earlier release ignores a policy with this field, and would be measured under a wrong name."""
     with tempfile.TemporaryDirectory(prefix="outages-") as directory:
         file = Path(directory, "policy.yaml")
-        file.write_text(when_full_policy("shop"))
+        file.write_text(policy("shop", WHEN_FULL))
         analysis = subprocess.run([binary, "analyze", file], capture_output=True, text=True)
     return analysis.returncode == 0 or "whenFull" not in analysis.stdout + analysis.stderr
 
@@ -101,9 +110,11 @@ class Mesh:
         for pod in service.pods:
             self.sockets.listen(Endpoint(service, pod), self.listener(pod.workload, self.ports[service]))
         self.publish(service)
-        if deployment.way == WHEN_FULL:
+        if deployment.way in POLICIES:
             for cluster in CLUSTERS:
-                self.apply(cluster, f"{service.name}-policy", when_full_policy(service.name))
+                self.apply(cluster, f"{service.name}-policy", policy(service.name, deployment.way))
+        for cluster, kind, spec in deployment.config(service.name, self.ports[service]):
+            self.apply(cluster, f"{service.name}-{kind}", manifest(kind, service.name, spec))
         # Callers need not enter a namespace, because this machine reaches every sidecar without delay.
         for caller in deployment.callers:
             proxy = (self.addresses[caller], PROXY_PORT)

@@ -19,8 +19,8 @@ def choose(service: Service, caller: Workload) -> Pod | None:
     with_room = [pod for pod in sound if pod.backlog() <= SHORT_WAIT]
     if with_room:
         return min(with_room, key=lambda pod: (distance(caller, pod.workload), pod.free_at[0]))
-    least_busy = min(sound, key=Pod.backlog)
-    return least_busy if least_busy.backlog() <= LONGEST_WAIT else None
+    least_busy = min(sound, key=Pod.backlog, default=None)
+    return least_busy if least_busy and least_busy.backlog() <= LONGEST_WAIT else None
 
 
 class Oracle:
@@ -37,7 +37,7 @@ class Oracle:
         reply = await pod.answer(request)
         # The whole round trip comes after the answer, so that the queues which the oracle sees include all its requests.
         delay = round_trip(request.caller, pod.workload) if service in self.with_delay else 0.0
-        await asyncio.sleep(delay + reply.chunks * reply.pause)
+        await asyncio.sleep(delay + reply.first_pause + reply.chunks * reply.pause)
         return reply.status
 
     def publish(self, service: Service) -> None:

@@ -25,6 +25,8 @@ class Reply:
     # An HTTP/1.1 body of this many chunks follows the head, with `pause` seconds before each chunk.
     chunks: int = 0
     pause: float = 0.0
+    # Further seconds before the first chunk.
+    first_pause: float = 0.0
 
 
 OK = Reply(200)
@@ -50,10 +52,14 @@ class Pod:
         return max(0.0, self.free_at[0] - time.monotonic())
 
     async def work(self, request: Request, slowness: float = 1.0) -> None:
+        await asyncio.sleep(self.take_slot(request, slowness))
+
+    def take_slot(self, request: Request, slowness: float) -> float:
+        """Returns the seconds until the work is done."""
         seconds = self.backlog() + WORK * request.size * slowness
         heapq.heapreplace(self.free_at, time.monotonic() + seconds)
         self.served += 1
-        await asyncio.sleep(seconds)
+        return seconds
 
     def stall(self, seconds: float) -> None:
         now = time.monotonic()

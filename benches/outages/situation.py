@@ -1,7 +1,8 @@
 """What describes a situation, and the faults that situations are made of."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import Any
 
 from behaviours import works
 from pods import Behaviour, Protocol, Service
@@ -9,6 +10,8 @@ from topology import EAST, EUROPE, WEST, callers
 from traffic import Source
 
 Fault = Callable[[Service], None]
+# Takes the name of a service and the port of its pods. Returns objects for a mesh, each as its cluster, kind and spec.
+Config = Callable[[str, int], Iterable[tuple[str, str, dict[str, Any]]]]
 
 # With four, three and two pods, each cluster serves 120 requests a second.
 ROOMY = {EAST: 6, WEST: 8, EUROPE: 12}
@@ -31,6 +34,7 @@ class Situation:
     chain_length: int = 1
     # Situations of overload are also measured with delay between the clusters.
     is_overload: bool = False
+    config: Config = lambda _name, _port: ()
 
 
 def from_east(rate: float) -> tuple[Source, ...]:

@@ -58,7 +58,7 @@ class Sockets:
     async def send(self, service: Service, request: Request) -> int:
         if service.protocol == "grpc":
             return await self.channels[service, request.caller].call(request.number)
-        return await self.pools[service, request.caller].send(request.method, f"{request.route.path}?number={request.number}")
+        return await self.pools[service, request.caller].send(request.method, request.route.target(request.number))
 
     async def close(self) -> None:
         for listener in self.listeners:

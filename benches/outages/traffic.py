@@ -19,6 +19,10 @@ class Route:
     # The caller of a long poll has not failed if it ends the poll itself.
     is_long_poll: bool = False
 
+    def target(self, number: int) -> str:
+        """The pod reads the number of the request from the end of the target."""
+        return f"{self.path}?number={number}"
+
 
 ORDINARY = Route("/work")
 

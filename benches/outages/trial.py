@@ -38,7 +38,7 @@ class Trial:
         callers = tuple(dict.fromkeys(request.caller for request in self.calm + self.measured))
         deployments = []
         for service in self.chain:
-            deployments.append(Deployment(service, callers, self.way, self.has_delay))
+            deployments.append(Deployment(service, callers, self.way, self.has_delay, self.situation.config))
             callers = tuple(pod.workload for pod in service.pods)
         return deployments
 

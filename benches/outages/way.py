@@ -5,12 +5,15 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from pods import Service
+from situation import Config
 from topology import Workload
 from traffic import Request
 
 ORACLE = "oracle"
 ISTHMUS = "isthmus"
 WHEN_FULL = "when-full"
+# Only generated situations are measured with `spill: Never`.
+NEVER = "never"
 BASELINE = "baseline"
 ENVOY_FLAT = "envoy-flat"
 ENVOY_TUNED = "envoy-tuned"
@@ -37,6 +40,7 @@ class Deployment:
     callers: tuple[Workload, ...]
     way: str
     has_delay: bool
+    config: Config
 
 
 class Way(Protocol):
