@@ -5,6 +5,9 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
+# The status has to name a service whose callers have failed for this many seconds.
+NAMED_AFTER = 15
+
 
 @dataclass
 class Call:
@@ -16,6 +19,8 @@ class Call:
     ended: float | None = None
     # The cluster that has confirmed it.
     server: str | None = None
+    # False if the name had no address, or the client's own proxy was away. The mesh cannot know of such a call.
+    has_entered: bool = False
 
 
 @dataclass(frozen=True)
@@ -37,11 +42,23 @@ class Hold:
     ended: float
 
 
+@dataclass(frozen=True)
+class Status:
+    """An answer of `isthmus status`."""
+
+    asked: float
+    # The headline, the consequences and the problems.
+    text: str
+    # The clusters whose processes a step has stopped or paused. They may be unable to report their clients.
+    disturbed: frozenset[str]
+
+
 @dataclass
 class History:
     calls: list[Call] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     holds: list[Hold] = field(default_factory=list)
+    statuses: list[Status] = field(default_factory=list)
     # Streams that have ended in order without being whole.
     cut_streams: list[int] = field(default_factory=list)
     # The services whose calls must stay in the cluster of their client, and those with one writer.
@@ -50,6 +67,7 @@ class History:
 
     def violations(self) -> list[str]:
         checks = [self.second_writers, self.repetitions, self.false_confirmations, self.late_writes, self.calls_abroad]
+        checks.append(self.unnamed_failures)
         cut = [f"{self.describe(number)} was cut, and looked complete" for number in self.cut_streams]
         return [violation for check in checks for violation in check()] + cut
 
@@ -85,3 +103,27 @@ class History:
             call = self.calls[delivery.call]
             if call.service in self.resident and delivery.cluster != call.cluster:
                 yield f"{self.describe(delivery.call)} has left its region for {delivery.cluster}"
+
+    def unnamed_failures(self) -> Iterator[str]:
+        for status, service, cluster in self.lasting_failures():
+            if f"/{service}" not in status.text:
+                at = status.asked - self.calls[0].began
+                yield f"calls from {cluster} to {service} had failed for {NAMED_AFTER} s at {at:.1f} s, and the status was: {status.text}"
+
+    def lasting_failures(self) -> Iterator[tuple[Status, str, str]]:
+        """Yields each status with each service and client whose calls had all failed for long enough."""
+        for status in self.statuses:
+            since = status.asked - NAMED_AFTER
+            recent = [other for other in self.statuses if since - NAMED_AFTER <= other.asked <= status.asked]
+            disturbed = {cluster for other in recent for cluster in other.disturbed}
+            failing_since: dict[tuple[str, str], float] = {}
+            for ended, call in sorted(((call.ended, call) for call in self.calls if call.ended), key=lambda one: one[0]):
+                if ended > status.asked:
+                    break
+                if call.server or not call.has_entered:
+                    failing_since.pop((call.service, call.cluster), None)
+                else:
+                    failing_since.setdefault((call.service, call.cluster), ended)
+            for (service, cluster), began in failing_since.items():
+                if began <= since and cluster not in disturbed:
+                    yield status, service, cluster

@@ -14,7 +14,12 @@ CLUSTERS = EAST, WEST, EUROPE = "us-east", "us-west", "eu-west"
 NAMESPACE = "bookinfo"
 # Every wait ends after this time, which only a hang reaches.
 PATIENCE = 180
-API_VERSIONS = {"Service": "v1", "ServiceExport": "multicluster.x-k8s.io/v1alpha1", "FailoverPolicy": "isthmus.dev/v1alpha1"}
+API_VERSIONS = {
+    "Service": "v1",
+    "ServiceExport": "multicluster.x-k8s.io/v1alpha1",
+    "FailoverPolicy": "isthmus.dev/v1alpha1",
+    "AuthorizationPolicy": "security.istio.io/v1",
+}
 
 Json = dict[str, Any]
 
@@ -54,6 +59,11 @@ class Mesh:
         if process.returncode != 0:
             raise Failed(f"isthmus {' '.join(arguments)[:100]}: {errors.decode().strip()}")
         return output.decode()
+
+    async def situation(self) -> Json:
+        """Returns the headline and the problems of the status."""
+        status: Json = json.loads(await self.isthmus("status", "-o", "json"))
+        return status["summary"] or {}
 
     async def insist(self, *arguments: str) -> None:
         """Repeats a command until it succeeds, as an operator does after a fault."""

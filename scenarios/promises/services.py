@@ -75,6 +75,7 @@ class Service:
         with contextlib.suppress(*BROKEN):
             async with asyncio.timeout(patience):
                 reader, writer = await asyncio.open_connection(await self.resolve(cluster), self.port)
+                call.has_entered = True
                 with contextlib.closing(writer):
                     call.server = await self.ask(number, reader, writer)
         call.ended = time.monotonic()
@@ -102,12 +103,18 @@ class HttpService(Service):
 
     protocol = "http"
     failure_ratio = 0.0
+    # While it is set, all clusters answer with this status. 0 stands for no answer.
+    broken_status: int | None = None
 
     async def answer(self, cluster: str, reader: Reader, writer: Writer) -> None:
         while True:
             await reader.readuntil(b"\r\n\r\n")
             self.deliver(int(await reader.readexactly(8)), cluster)
             status = 500 if cluster == EAST and random.random() < self.failure_ratio else 200
+            if self.broken_status == 0:
+                await reader.read()
+                return
+            status = self.broken_status or status
             writer.write(f"HTTP/1.1 {status} \r\ncontent-length: {len(cluster) + 1}\r\n\r\n{cluster}\n".encode())
 
     async def ask(self, number: int, reader: Reader, writer: Writer) -> str | None:

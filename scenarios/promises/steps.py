@@ -7,17 +7,20 @@ import shutil
 import time
 from collections.abc import Awaitable, Callable
 
-from history import Hold
+from history import NAMED_AFTER, Hold
 from local_mesh import CLUSTERS, EAST, NAMESPACE, Failed, Mesh, eventually
-from services import Service
+from services import HttpService, Service
 
 
 class Steps:
-    def __init__(self, mesh: Mesh, dice: random.Random, databases: list[Service], others: list[Service]) -> None:
+    def __init__(self, mesh: Mesh, dice: random.Random, databases: list[Service], shop: HttpService, others: list[Service]) -> None:
         self.mesh = mesh
         self.dice = dice
         self.databases = databases
-        self.services = databases + others
+        self.shop = shop
+        self.services = [*databases, shop, *others]
+        # The clusters whose processes the current step has stopped or paused.
+        self.disturbed: set[str] = set()
 
     def all(self) -> list[Callable[[], Awaitable[None]]]:
         return [
@@ -30,6 +33,7 @@ class Steps:
             self.edit_policies,
             self.move_the_operators,
             self.fault,
+            self.break_the_shop,
         ]
 
     async def switch_during_a_fault(self) -> None:
@@ -77,6 +81,7 @@ class Steps:
         backup = self.mesh.folder / "backup.json"
         shutil.copy(records, backup)
         await self.switch(database, self.standby_of(database))
+        self.disturbed.add(old)
         await self.mesh.isthmus("cluster", "kill", old)
         shutil.copy(backup, records)
         await self.mesh.isthmus("cluster", "start", old)
@@ -115,6 +120,7 @@ class Steps:
         process = self.dice.choice(
             ["control", "federation", "gateway", f"{self.mesh.workload(cluster, 'reviews')['name']}.sidecar"]
         )
+        self.disturbed.add(cluster)
         seconds = self.dice.uniform(1, 6)
         pauses = self.dice.random() < 0.4
         print(f"     {'pause' if pauses else 'kill'} {process} of {cluster} for {seconds:.1f} s")
@@ -125,7 +131,21 @@ class Steps:
             await asyncio.sleep(seconds)
             await self.mesh.isthmus("cluster", "start", cluster)
 
+    async def break_the_shop(self) -> None:
+        """Lets all calls of a service fail for long enough that the status has to name it."""
+        status = self.dice.choice([500, 429, 404, 403, 0])
+        print(f"     with status {status}" if status else "     with a hang")
+        if status == 403:
+            rule = {"to": [{"operation": {"ports": [str(self.shop.port)]}}]}
+            self.mesh.apply(CLUSTERS, "AuthorizationPolicy", self.shop.name, {"action": "DENY", "rules": [rule]})
+        else:
+            self.shop.broken_status = status
+        await asyncio.sleep(NAMED_AFTER + 7)
+        self.mesh.delete(CLUSTERS, "AuthorizationPolicy", self.shop.name)
+        self.shop.broken_status = None
+
     async def lose(self, lost: str) -> None:
+        self.disturbed.add(lost)
         await self.mesh.isthmus("cluster", "kill", lost)
         for database in self.databases:
             if database.primary() == lost:
@@ -150,3 +170,4 @@ class Steps:
 
         for database in self.databases:
             await eventually(f"{database.primary()} serves {database.name}", lambda: is_served(database))
+        self.disturbed.clear()
