@@ -25,8 +25,8 @@ use std::{sync::Arc, time::Duration};
 use isthmus_dashboard::{
     Dashboard, Error,
     api::{
-        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Mesh, Prices, Range, Rollout, Scenario,
-        Service, ServiceDetail, Simulation, Trust,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Prices, Range, Rollout, Scenario, Service,
+        ServiceDetail, Simulation, Trust, overview::Mesh,
     },
     series::Series,
 };
@@ -120,10 +120,15 @@ impl Observer {
         answer.ok_or_else(|| Error::Unavailable("this control plane is starting or stopping; try again".into()))
     }
 
+    /// Returns [`Observer::overview`] in the types of 0.4.0.
+    pub async fn mesh(&self, range: Range) -> Result<isthmus_dashboard::api::Mesh, Error> {
+        self.overview(range).await.map(Into::into)
+    }
+
     /// Answers `GET mesh`.
-    pub async fn mesh(&self, range: Range) -> Result<Mesh, Error> {
+    pub async fn overview(&self, range: Range) -> Result<Mesh, Error> {
         let series: Option<Series> = if range == Range::Hour { None } else { Some(self.store.read(None, range).await) };
-        self.answer(move |dashboard| dashboard.mesh(series.as_ref())).await
+        self.answer(move |dashboard| dashboard.overview(series.as_ref())).await
     }
 
     /// Answers `GET services`.

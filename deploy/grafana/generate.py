@@ -81,6 +81,11 @@ LINKS = [
 
 FAILOVER = [
     Panel(
+        "Problems",
+        "What `isthmus status` names, as each cluster sees the mesh.",
+        by("max", "isthmus_control_problems", "kind", "cluster", "service").within("{} or on (local_cluster) " + ZERO),
+    ),
+    Panel(
         "Cluster health",
         "As each cluster sees the others.",
         by("max", "isthmus_control_cluster_health", "cluster", "standing").within("{} > 0"),
@@ -101,7 +106,7 @@ FAILOVER = [
     Panel("Services", "By where their requests go.", by("max", "isthmus_control_services", "state")),
     Panel(
         "Services that have failed over",
-        "The part of their requests that leaves the first tier.",
+        "The part of their requests that leaves the first tier, also by spilling.",
         by("max", "isthmus_control_failover_ratio", "service").within("{} or on (local_cluster) " + ZERO),
         "percentunit",
     ),

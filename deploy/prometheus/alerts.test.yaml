@@ -65,33 +65,64 @@ tests:
   - name: IsthmusSecondWriter
     interval: 1m
     input_series:
-      - *component
-      - series: 'isthmus_control_single_active_problems{job="mesh",instance="a",service="shop/db",kind="standbyOpen"}'
+      - series: 'isthmus_control_problems{job="mesh",instance="a",level="warning",service="shop/db",kind="standbyOpen"}'
         values: _x30 1x30
     alert_rule_test:
       - {alertname: IsthmusSecondWriter, eval_time: 30m}
       - alertname: IsthmusSecondWriter
         eval_time: 32m
         exp_alerts:
-          - exp_labels: {severity: critical, local_cluster: east, service: shop/db}
+          - exp_labels: {severity: critical, service: shop/db}
             exp_annotations:
-              summary: east finds that shop/db may have two writers
+              summary: shop/db may have two writers
               runbook: docs/alerts/second-writer.md
   - name: IsthmusNoActiveCluster
     interval: 1m
     input_series:
-      - *component
-      - series: 'isthmus_control_single_active_problems{job="mesh",instance="a",service="shop/db",kind="noActiveCluster"}'
+      - series: 'isthmus_control_problems{job="mesh",instance="a",level="warning",service="shop/db",kind="noActiveCluster"}'
         values: _x30 1x30
     alert_rule_test:
       - {alertname: IsthmusNoActiveCluster, eval_time: 31m}
       - alertname: IsthmusNoActiveCluster
         eval_time: 33m
         exp_alerts:
-          - exp_labels: {severity: critical, local_cluster: east, service: shop/db}
+          - exp_labels: {severity: critical, service: shop/db}
             exp_annotations:
-              summary: east finds that no cluster serves shop/db
+              summary: No cluster serves shop/db
               runbook: docs/alerts/no-active-cluster.md
+  - name: IsthmusResidencyBroken
+    interval: 1m
+    input_series:
+      - series: 'isthmus_control_problems{instance="a",level="warning",kind="residencyBroken",cluster="west",service="shop/db"}'
+        values: _x30 1x30
+    alert_rule_test:
+      - {alertname: IsthmusResidencyBroken, eval_time: 30m}
+      - {alertname: IsthmusMeshProblem, eval_time: 50m}
+      - alertname: IsthmusResidencyBroken
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: west, service: shop/db}
+            exp_annotations:
+              summary: shop/db is used in west, which its constraints rule out
+              runbook: docs/alerts/residency-broken.md
+  - name: IsthmusMeshProblem
+    interval: 1m
+    input_series:
+      - series: 'isthmus_control_problems{instance="a",level="warning",kind="denied",cluster="west",service="shop/cart"}'
+        values: _x30 1x30
+      - series: 'isthmus_control_problems{instance="b",level="warning",kind="denied",cluster="west",service="shop/cart"}'
+        values: _x30 1x30
+      - series: 'isthmus_control_problems{instance="a",level="notice",kind="singleVoter",cluster="east"}'
+        values: 1x60
+    alert_rule_test:
+      - {alertname: IsthmusMeshProblem, eval_time: 34m}
+      - alertname: IsthmusMeshProblem
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, kind: denied, cluster: west, service: shop/cart}
+            exp_annotations:
+              summary: isthmus status names a problem of the kind denied
+              runbook: docs/alerts/mesh-problem.md
   - name: IsthmusQuorumLost
     interval: 1m
     input_series:

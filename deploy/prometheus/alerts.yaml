@@ -48,27 +48,40 @@ groups:
           summary: "{{ $labels.local_cluster }} sends most requests for {{ $labels.service }} to a later tier"
           runbook: docs/alerts/service-failed-over.md
       - alert: IsthmusSecondWriter
-        expr: |
-          max by (local_cluster, service) (
-            isthmus_control_single_active_problems{kind=~"twoPrimaries|standbyOpen"}
-            * on (job, instance) group_left (local_cluster) isthmus_component_info
-          ) > 0
+        expr: max by (service) (isthmus_control_problems{kind=~"twoPrimaries|standbyOpen"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.local_cluster }} finds that {{ $labels.service }} may have two writers"
+          summary: "{{ $labels.service }} may have two writers"
           runbook: docs/alerts/second-writer.md
       - alert: IsthmusNoActiveCluster
-        expr: |
-          max by (local_cluster, service) (
-            isthmus_control_single_active_problems{kind="noActiveCluster"}
-            * on (job, instance) group_left (local_cluster) isthmus_component_info
-          ) > 0
+        expr: max by (service) (isthmus_control_problems{kind="noActiveCluster"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.local_cluster }} finds that no cluster serves {{ $labels.service }}"
+          summary: "No cluster serves {{ $labels.service }}"
           runbook: docs/alerts/no-active-cluster.md
+      - alert: IsthmusResidencyBroken
+        expr: max by (cluster, service) (isthmus_control_problems{kind="residencyBroken"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.service }} is used in {{ $labels.cluster }}, which its constraints rule out"
+          runbook: docs/alerts/residency-broken.md
+      # This covers every kind of problem, also those of later releases, except the kinds that have an alert of their own.
+      - alert: IsthmusMeshProblem
+        expr: |
+          max by (kind, cluster, service) (
+            isthmus_control_problems{
+              level="warning",
+              kind!~"twoPrimaries|standbyOpen|noActiveCluster|residencyBroken|noQuorum|packetLoss|authorityExpiring"
+            }
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "isthmus status names a problem of the kind {{ $labels.kind }}"
+          runbook: docs/alerts/mesh-problem.md
       - alert: IsthmusQuorumLost
         expr: |
           max by (local_cluster) (

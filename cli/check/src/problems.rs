@@ -1,4 +1,4 @@
-//! Pure: the problems of `isthmus status` that no other check finds.
+//! Pure: the problems of `isthmus status`, as findings. A kind is shown unless another check reports it.
 
 use std::collections::BTreeSet;
 
@@ -24,6 +24,7 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
     for problem in of_member.chain(of_control) {
         let kind = text_at(problem, "/kind");
         let cluster = text_at(problem, "/cluster");
+        let service = text_at(problem, "/service");
         let is_local = Some(cluster) == local;
         let (subject, is_failure) = match kind {
             "authorityExpired" | "authorityExpiring" if is_local && checks_authority => continue,
@@ -34,9 +35,14 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "wrongClock" => ("Clocks", false),
             "singleVoter" | "diverged" => ("Federation", false),
             "takenOver" | "lostMesh" | "joinFailing" | "copied" => ("Federation", true),
-            _ => continue,
+            "twoPrimaries" | "standbyOpen" | "residencyBroken" => ("Guarantees", true),
+            "policyRejected" => ("Policies", false),
+            // The checks of the mesh name these with more detail.
+            "noPath" | "noQuorum" => continue,
+            _ if !service.is_empty() => ("Services", false),
+            _ => ("Mesh", false),
         };
-        if !seen.insert((kind, cluster)) {
+        if !seen.insert((kind, cluster, service)) {
             continue;
         }
         let observers: Vec<_> = list_at(problem, "/seen_from").iter().map(|name| text_at(name, "")).collect();
@@ -69,6 +75,9 @@ mod tests {
             { "kind": "authorityExpired", "cluster": "west" },
             { "kind": "authorityExpired", "cluster": "east" },
             { "kind": "noPath", "cluster": "west" },
+            { "kind": "denied", "cluster": "west", "service": "shop/cart" },
+            { "kind": "denied", "cluster": "west", "service": "shop/db" },
+            { "kind": "ofALaterRelease" },
         ]);
         let status = MeshStatus {
             member: Some(json!({ "cluster": "east", "problems": [lost] })),
@@ -76,7 +85,7 @@ mod tests {
             ..MeshStatus::default()
         };
         let severities: Vec<_> = findings(&status, false).iter().map(|finding| finding.severity).collect();
-        assert_eq!(severities, [Error, Warning, Warning, Warning, Error]);
-        assert_eq!(findings(&status, true).len(), 4);
+        assert_eq!(severities, [Error, Warning, Warning, Warning, Error, Warning, Warning, Warning]);
+        assert_eq!(findings(&status, true).len(), 7);
     }
 }

@@ -10,7 +10,7 @@ use isthmus_access::{
     pods::{has_ended, sidecar_image},
     target::{ControlPlane, MeshTarget},
 };
-use isthmus_dashboard::api::{Level, Situation};
+use isthmus_dashboard::api::{Level, overview::Situation};
 use isthmus_install::{
     cluster::KubernetesCluster,
     release,
@@ -53,16 +53,14 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     let mesh = headline::find_among(&controls).await;
     let mut tables = mesh.as_ref().map(links::render).unwrap_or_default();
     tables += &(table::render(&Value::Array(rows), &COLUMNS)? + "\n");
-    let unknown = Situation {
-        level: Level::Warning,
-        headline: if silent.is_empty() {
-            "Control gives no summary, so the state of the mesh is not known.".to_owned()
-        } else {
-            format!("Control does not answer in {}, so the state of the mesh is not known.", silent.join(", "))
-        },
-        detail: "The table shows what Kubernetes last saw. `isthmus check` looks for the cause.".to_owned(),
-        problems: vec![],
+    let mut unknown = Situation::default();
+    unknown.level = Level::Warning;
+    unknown.headline = if silent.is_empty() {
+        "Control gives no summary, so the state of the mesh is not known.".to_owned()
+    } else {
+        format!("Control does not answer in {}, so the state of the mesh is not known.", silent.join(", "))
     };
+    unknown.detail = "The table shows what Kubernetes last saw. `isthmus check` looks for the cause.".to_owned();
     headline::print_with(Some(mesh.as_ref().map_or(&unknown, |mesh| &mesh.summary)), &tables);
     Ok(())
 }

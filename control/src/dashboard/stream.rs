@@ -105,7 +105,7 @@ impl Topic {
             *known + ((event.len() / BYTES_PER_SECOND) as u64).min(MAX_PAUSE_SECONDS) < version
         }) {
             let json = match self.name {
-                "mesh" => serde_json::to_string(&observer.mesh(Range::Hour).await.ok()?),
+                "mesh" => serde_json::to_string(&observer.overview(Range::Hour).await.ok()?),
                 "services" => Ok(observer.services_json().await.ok()?),
                 _ => serde_json::to_string(&observer.events(0).await.ok()?),
             };

@@ -35,7 +35,7 @@ pub(super) fn routes(observer: Observer) -> Router {
         json(mesh.service(name, query?.range).await)
     };
     Router::new()
-        .route("/mesh", get(async |mesh: Mesh, query: Parsed<Series>| json(mesh.mesh(query?.range).await)))
+        .route("/mesh", get(async |mesh: Mesh, query: Parsed<Series>| json(mesh.overview(query?.range).await)))
         .route("/services", get(services))
         .route("/services/{*name}", get(service))
         .route("/graph", get(async |mesh: Mesh| json(mesh.graph().await)))

@@ -66,6 +66,9 @@ pub struct SavedState {
     /// The state of all services before each drill.
     #[serde(rename = "before")]
     baselines: BTreeMap<String, Baselines>,
+    /// The denied and rejected requests before each drill that had any. Releases up to 0.4 ignore them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    rejected_before: BTreeMap<String, drills::Rejected>,
     /// The operations of other clusters that this cluster has ended.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     cancellations: BTreeMap<String, Cancellation>,
@@ -138,8 +141,17 @@ impl Operations {
 
     /// Applies the state of another replica. Returns true if the local operations change.
     pub fn merge_saved(&mut self, other: SavedState) -> bool {
-        let SavedState { local, first_seen, aborted, expired, baselines, cancellations, watermark, .. } =
-            other.with_zone_drains_in_local();
+        let SavedState {
+            local,
+            first_seen,
+            aborted,
+            expired,
+            baselines,
+            rejected_before,
+            cancellations,
+            watermark,
+            ..
+        } = other.with_zone_drains_in_local();
         let (tracked, saved) = (&self.tracked, &mut self.saved);
         saved.first_seen.retain(|key, _| tracked.contains_key(key));
         saved.first_seen.extend(first_seen);
@@ -147,6 +159,7 @@ impl Operations {
         saved.aborted.extend(aborted);
         saved.expired.extend(expired);
         saved.baselines.extend(baselines);
+        saved.rejected_before.extend(rejected_before);
         let has_changed = saved.local != local || saved.cancellations != cancellations;
         saved.cancellations = cancellations;
         saved.watermark.merge(&watermark);
@@ -266,17 +279,22 @@ impl Operations {
             history.add(to_history(&tracked, &OperationEvent::Started { local_cluster: &self.local_cluster }, unix_ms));
             if matches!(tracked.operation.action, Action::Drill { .. }) {
                 self.saved.baselines.insert(key.clone(), inputs.traffic.baselines());
+                let rejected = drills::rejected_before(inputs.traffic);
+                if !rejected.is_empty() {
+                    self.saved.rejected_before.insert(key.clone(), rejected);
+                }
             }
         }
         self.tracked.insert(key, tracked);
     }
 
     fn forget(&mut self, key: &str) {
-        let SavedState { first_seen, aborted, expired, baselines, .. } = &mut self.saved;
+        let SavedState { first_seen, aborted, expired, baselines, rejected_before, .. } = &mut self.saved;
         first_seen.remove(key);
         aborted.remove(key);
         expired.remove(key);
         baselines.remove(key);
+        rejected_before.remove(key);
     }
 
     /// Ends operations whose duration has passed: those of other clusters only here, and local ones for all clusters.

@@ -235,13 +235,21 @@ fn only_active(failover: &ServiceFailover, active: &ClusterName) -> ServiceFailo
     for tier in &mut list.tiers {
         tier.name = "active".into();
         for standby in tier.clusters.extract_if(.., |cluster| cluster.name != *active) {
-            list.excluded.insert(standby.name, format!("it is a standby, and {active} is the active cluster"));
+            list.excluded.insert(standby.name, format!("{STANDBY}, and {active} is the active cluster"));
         }
         // A weight of 0 in the policy must not leave the service without a cluster.
         tier.clusters.iter_mut().for_each(|cluster| cluster.weight = 1);
     }
     list.tiers.retain(|tier| !tier.clusters.is_empty());
     restricted
+}
+
+/// How the reason begins for which a standby is excluded.
+const STANDBY: &str = "it is a standby";
+
+/// Returns true if a cluster is excluded from a service as a standby, and not by a constraint.
+pub(crate) fn is_standby_reason(reason: &str) -> bool {
+    reason.starts_with(STANDBY)
 }
 
 #[cfg(test)]

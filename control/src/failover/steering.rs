@@ -132,6 +132,10 @@ impl TrafficSteering {
                 let stats = RequestStats { requests: failed, errors: failed, ..RequestStats::default() };
                 state.failed_requests.entry(cluster.clone()).or_default().add(now, &stats);
             }
+            if let requests @ 1.. = report.calls.as_ref().map_or(0, |calls| calls.denied.saturating_add(calls.rejected))
+            {
+                state.rejected_requests.add(now, &RequestStats { requests, ..RequestStats::default() });
+            }
             let declines = report.declines.iter().flat_map(|one| [one.overloaded, one.hanging, one.failing]);
             state.steering.record_declines(&cluster, group, now, declines.fold(0, u64::saturating_add));
             state.windows.entry(cluster).or_default().add_from(group, now, &stats);
@@ -158,6 +162,11 @@ impl TrafficSteering {
         }
         let stats = agreed(&groups);
         RequestCounts { requests: stats.requests, failed: stats.bad(indicator) }
+    }
+
+    /// Returns the number of denied and rejected requests to a service in the time `over`, without those before `from`.
+    pub(super) fn rejected(&self, now: Duration, service: &ServiceName, over: Duration, from: Duration) -> u64 {
+        self.services.get(service).map_or(0, |state| state.rejected_requests.sum(now, over, from).requests)
     }
 
     /// Returns the number of refused requests in the last [`RATE_WINDOW`].

@@ -56,6 +56,14 @@ impl Traffic for TrafficSnapshot<'_> {
             .collect()
     }
 
+    fn rejected_before(&self, service: &ServiceName) -> u64 {
+        self.steering.rejected(self.now, service, BASELINE, Duration::ZERO)
+    }
+
+    fn rejected(&self, service: &ServiceName, since: Duration) -> Vec<u64> {
+        WINDOWS.iter().map(|window| self.steering.rejected(self.now, service, *window, since)).collect()
+    }
+
     fn is_routable(&self, service: &ServiceName) -> bool {
         // A service without a decision since the start of this process counts as routable.
         self.steering.tiers(service).is_empty() || self.steering.active_cluster(service).is_some()

@@ -33,15 +33,16 @@ metric_catalog! {
     HEARTBEAT_AGE_SECONDS: GaugeVec = "isthmus_control_heartbeat_age_seconds" { cluster };
     /// Services with endpoints that are `normal`, `failed_over` or `unavailable`.
     SERVICES: GaugeVec = "isthmus_control_services" { state };
-    /// The part of a service's requests that leaves its first tier with endpoints. Only while above 0, for at most 500
-    /// services.
+    /// The part of a service's requests that leaves its first tier with endpoints, also by spilling. Only while above 0,
+    /// for at most 500 services.
     FAILOVER_RATIO: GaugeVec = "isthmus_control_failover_ratio" { service };
     /// Requests that other clusters would send to an exported service, even without endpoints. Only the 500 highest.
     DEMAND_REQUESTS_PER_SECOND: GaugeVec = "isthmus_control_demand_requests_per_second" { service };
     /// Operations that apply to this cluster: `drain`, `drainZone`, `evacuate`, `pin` or `drill`.
     OPERATIONS: GaugeVec = "isthmus_control_operations" { operation };
-    /// Problems of a single-active service that this cluster sees: `twoPrimaries`, `standbyOpen` or `noActiveCluster`.
-    SINGLE_ACTIVE_PROBLEMS: GaugeVec = "isthmus_control_single_active_problems" { service, kind };
+    /// 1 for each problem of the mesh that `isthmus status` would name, with the `level` `notice` or `warning`. All
+    /// clusters report the whole mesh. At most 500 are named.
+    PROBLEMS: GaugeVec = "isthmus_control_problems" { kind, level, cluster, service };
     /// Heartbeats of remote clusters, through a `member` or `tunnel`.
     LEASES_HEARD: IntCounterVec = "isthmus_control_leases_heard_total" { way };
     /// Published statements, by the member's answer: `taken`, `refused` or `higher-epoch`.

@@ -135,9 +135,13 @@ impl ConfigTracker {
         Document::at(self.last.texts.get(file)?, line)
     }
 
-    /// An invalid file is named after the object with its first error.
+    /// An invalid file is named after the first invalid object that protects something, or else after that with its first error.
     fn rejected(&self, is_active: bool, errors: &[Diagnostic], findings: &[Diagnostic]) -> Option<ConfigObject> {
-        let Diagnostic { file, line, .. } = errors.first()?;
+        let is_in_policy = |error: &&Diagnostic| {
+            let head = self.document(&error.file, error.line).and_then(|document| document.kind_and_name());
+            head.is_some_and(|(kind, _)| ConfigObject::may_protect(&kind))
+        };
+        let Diagnostic { file, line, .. } = errors.iter().take(MAX_FAULTS).find(is_in_policy).or(errors.first())?;
         let document = self.document(file, *line);
         // An object of the API server is named `Kind/namespace/name`.
         let of_api_server = file.split_once('/').filter(|_| self.last.topology.is_some());

@@ -171,7 +171,7 @@ mod tests {
         }
         assert!(fs::read_dir(directory.path()).unwrap().count() <= 35 + 2 + 1);
         let week = Store::new(directory.path().into()).read(None, Range::Week).await;
-        let values = dashboard.mesh(Some(&week)).totals.series.rps.into_iter().flatten().count();
+        let values = dashboard.overview(Some(&week)).totals.series.rps.into_iter().flatten().count();
         assert!((167..=168).contains(&values), "{values} hours");
     }
 }

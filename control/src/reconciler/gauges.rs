@@ -1,11 +1,7 @@
 //! The gauges of cluster health and failover. They are read when Prometheus asks, so without one they cost nothing.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use isthmus_dashboard::api::ProblemKind;
 use isthmus_mesh::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName, statement::Content};
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 use tokio::sync::{Mutex, oneshot};
@@ -70,29 +66,12 @@ impl Reconciler {
         self.add_cluster_gauges(&mut gauges);
         self.add_service_gauges(&mut gauges);
         self.add_demand_gauges(&mut gauges);
-        self.add_single_active_gauges(&mut gauges);
         let operations = self.failover.operation_rows(self.timestamps().now);
         for verb in ["drain", "drainZone", "evacuate", "pin", "drill"] {
             let count = operations.iter().filter(|row| row.applies_here && row.verb == verb).count();
             gauges.set(&catalog::OPERATIONS, &[verb], count as f64);
         }
         gauges
-    }
-
-    fn add_single_active_gauges(&self, gauges: &mut Gauges) {
-        let mut counts = BTreeMap::<_, u32>::new();
-        for problem in self.failover.single_active.problems() {
-            let kind = match problem.kind {
-                ProblemKind::TwoPrimaries => "twoPrimaries",
-                ProblemKind::StandbyOpen => "standbyOpen",
-                ProblemKind::NoActiveCluster => "noActiveCluster",
-                _ => continue,
-            };
-            *counts.entry((problem.service.unwrap_or_default(), kind)).or_default() += 1;
-        }
-        for ((service, kind), count) in counts {
-            gauges.set(&catalog::SINGLE_ACTIVE_PROBLEMS, &[&service, kind], f64::from(count));
-        }
     }
 
     fn add_cluster_gauges(&self, gauges: &mut Gauges) {
@@ -136,12 +115,14 @@ impl Reconciler {
             let preferred = tiers.iter().find(|tier| tier.clusters.iter().any(|one| one.cluster.total > 0));
             let Some(preferred) = preferred else { continue };
             let split = traffic_split(tiers, failover.policy.when_nothing_healthy);
-            let is_preferred = |name: &ClusterName| preferred.clusters.iter().any(|one| one.cluster.name == *name);
-            let moved: f64 = split.iter().filter(|(name, _)| !is_preferred(name)).map(|(_, part)| part).sum();
+            let is_preferred = |name: &str| preferred.clusters.iter().any(|one| one.cluster.name.as_str() == name);
+            let steered = split.iter().map(|(name, part)| (name.as_str(), part));
+            let spilled = self.spilled(service).into_iter().flatten().map(|(name, part)| (name.as_str(), part));
+            let moved: f64 = steered.chain(spilled).filter(|(name, _)| !is_preferred(name)).map(|(_, part)| part).sum();
             if moved > 0.0 {
                 failed_over += 1;
                 if failed_over <= MAX_SERVICES {
-                    gauges.set(&catalog::FAILOVER_RATIO, &[&service.to_string()], moved);
+                    gauges.set(&catalog::FAILOVER_RATIO, &[&service.to_string()], moved.min(1.0));
                 }
             } else if split.values().any(|part| *part > 0.0) {
                 normal += 1;

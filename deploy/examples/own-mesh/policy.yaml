@@ -12,3 +12,16 @@ spec:
     - from:
         - source:
             principals: [us-east.mesh.local/ns/default/sa/customer]
+---
+# The customers prefer us-west.
+apiVersion: isthmus.dev/v1alpha1
+kind: FailoverPolicy
+metadata:
+  name: shop
+  namespace: default
+spec:
+  services:
+    names: [shop]
+  tiers:
+    - clusters: [us-west]
+    - clusters: [eu-west]

@@ -88,7 +88,7 @@ fn answers(sample: &Sample, records: &[Record]) -> Duration {
     };
     let scenario = Scenario { drained: Some(sample.names[CLUSTERS - 1].to_string()), ..Scenario::default() };
     let times = [
-        measure("mesh", || dashboard.mesh(None)),
+        measure("mesh", || dashboard.overview(None)),
         measure("services", || dashboard.services().to_vec()),
         measure("service", || service(Range::Hour)),
         measure("service-week", || service(Range::Week)),

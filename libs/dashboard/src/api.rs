@@ -8,9 +8,11 @@ mod costs;
 mod events;
 mod failover;
 mod federation;
+mod frozen;
+mod link_finding;
 mod mesh;
 mod operations;
-mod problems;
+pub mod overview;
 mod rollouts;
 mod services;
 mod session;
@@ -20,15 +22,15 @@ mod trust;
 use schemars::JsonSchema;
 
 pub use self::{
-    config::*, costs::*, events::*, failover::*, federation::*, mesh::*, operations::*, problems::*, rollouts::*,
-    services::*, session::*, trace::*, trust::*,
+    config::*, costs::*, events::*, failover::*, federation::*, frozen::*, link_finding::*, mesh::*, operations::*,
+    rollouts::*, services::*, session::*, trace::*, trust::*,
 };
 
 /// The body of each route.
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct Api {
-    mesh: Mesh,
+    mesh: overview::Mesh,
     services: Vec<Service>,
     service: ServiceDetail,
     graph: Graph,

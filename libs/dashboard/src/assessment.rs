@@ -146,8 +146,10 @@ fn troubles(state: &State) -> BTreeMap<String, Trouble> {
     for finding in &state.declines {
         declining.entry(&finding.service).or_insert(finding);
     }
+    let rejecting = state.incidents().map(|(_, incident)| incident).filter(|incident| incident.is_new_rejection());
+    let rejecting: BTreeMap<_, _> = rejecting.map(|incident| (incident.service.as_str(), incident)).collect();
     let names = erring.map(|(name, _)| name.as_str()).chain(disturbed.keys().copied());
-    let names: BTreeSet<&str> = names.chain(declining.keys().copied()).collect();
+    let names: BTreeSet<&str> = names.chain(declining.keys().chain(rejecting.keys()).copied()).collect();
     let trouble = |name: &str| {
         let rate = state.rates.services.get(name).map(|load| &load.rate);
         let mut trouble = route_trouble(disturbed.remove(name).unwrap_or_default());
@@ -156,6 +158,9 @@ fn troubles(state: &State) -> BTreeMap<String, Trouble> {
             let ratio = (rate.failed / rate.all).min(1.0);
             trouble.state = if ratio > FAILING_ABOVE { ServiceState::Failing } else { ServiceState::Degraded };
             trouble.note = format!("{} of its requests fail", percent(ratio));
+        } else if let Some(incident) = rejecting.get(name).filter(|_| trouble.route != RouteState::Nowhere) {
+            trouble.state = ServiceState::Degraded;
+            trouble.note = format!("{} denies or rejects requests of {}", incident.cluster, incident.caller);
         } else if let Some(finding) = declining.get(name).filter(|_| trouble.state > ServiceState::FailedOver) {
             // Other pods take the requests, so hardly any fail.
             trouble.state = ServiceState::Degraded;

@@ -1,4 +1,5 @@
-//! Names the causes of what is wrong. `isthmus status` and the dashboard show the same list.
+//! Names the causes of what is wrong. `isthmus status`, `isthmus check`, drills, the dashboard and the metric behind the
+//! alerts all show this list.
 //!
 //! Each module below derives symptoms from the state. A symptom becomes a problem once it has lasted for its time, so
 //! that a mesh that starts or recovers stays quiet. What several clusters see is one problem.
@@ -12,6 +13,8 @@
 //! | `certificates` | authorities and certificates that expire |
 //! | `requests`, `latency`, `fault` | applications that hang, are overloaded, fail or are slow |
 //! | `applications`, `advice` | where the requests of these applications go, and what to do |
+//! | `incidents` | denied, rejected and failing callers, reset connections, and traffic that constraints rule out |
+//! | `policies` | rejected policies that protect something |
 //! | `services` | unhealthy endpoints, and exports that disagree |
 
 mod advice;
@@ -20,14 +23,16 @@ mod certificates;
 mod clusters;
 mod fault;
 mod federation;
+mod incidents;
 mod latency;
 mod links;
+mod policies;
 mod reported;
 mod requests;
 mod services;
 mod symptom;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::links::UNKNOWN_ROOT;
 use self::{
@@ -36,10 +41,19 @@ use self::{
     requests::Requests,
     symptom::{Subject, Symptom},
 };
-use crate::{api::Problem, assessment::Assessment, state::State};
+use crate::{
+    api::{
+        Level,
+        overview::{Problem, ProblemKind},
+    },
+    assessment::Assessment,
+    state::State,
+};
 
 /// The number of problems in an answer.
 const MAX_PROBLEMS: usize = 20;
+/// The number of problems in the metrics.
+const MAX_COUNTED: usize = 500;
 
 /// What is new since the last update. Symptoms that take a walk over all flows or services are derived only then.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,10 +71,14 @@ pub(crate) struct News {
 pub(crate) struct Diagnosis {
     /// At most [`MAX_PROBLEMS`], broken promises first, and then the most fundamental.
     pub(crate) problems: Vec<Problem>,
-    /// The number of problems that are left out.
+    /// Further ones, for the metrics.
+    pub(crate) unlisted: Vec<Problem>,
+    /// The number of problems that are not listed.
     pub(crate) omitted: usize,
     /// The part of all requests that failed in the last window, as their clients saw them.
     pub(crate) failed_ratio: f64,
+    /// The part that proxies denied.
+    pub(crate) denied_ratio: f64,
     /// The services whose problems have a headline, each with that headline. The most fundamental comes first.
     pub(crate) headlines: Vec<(String, String)>,
     /// When each current symptom was first seen.
@@ -86,10 +104,14 @@ impl Diagnosis {
         symptoms.extend(links::symptoms(state));
         symptoms.extend(services::unhealthy_endpoints(state));
         symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());
-        self.problems = self.lasting(symptoms, state.now_ms);
-        self.problems.sort_by_key(|problem| !problem.kind.breaks_promise());
+        symptoms.extend(policies::symptoms(state));
+        symptoms.extend(incidents::symptoms(state));
+        self.problems = without_explained_failures(self.lasting(symptoms, state.now_ms));
+        // A notice must not take the place of a warning.
+        self.problems.sort_by_key(|problem| (!problem.kind.breaks_promise(), problem.level < Level::Warning));
         self.omitted = self.problems.len().saturating_sub(MAX_PROBLEMS);
-        self.problems.truncate(MAX_PROBLEMS);
+        self.problems.truncate(MAX_COUNTED);
+        self.unlisted = self.problems.split_off(self.problems.len().min(MAX_PROBLEMS));
     }
 
     fn examine_requests(&mut self, state: &State, is_new_step: bool) {
@@ -99,6 +121,7 @@ impl Diagnosis {
             self.usual_latencies.learn(state, &slow);
         }
         self.failed_ratio = requests.failed_ratio;
+        self.denied_ratio = requests.denied_ratio;
         let mut faults: Vec<_> = state.declines.iter().filter_map(Fault::of_declines).collect();
         faults.extend(requests.failures(state, |service| self.usual_latencies.patience_ms(service)));
         faults.extend(slow);
@@ -130,4 +153,15 @@ impl Diagnosis {
         self.headlines = headlines.filter_map(|(subject, headline)| Some((subject.service?, headline))).collect();
         problems.into_values().collect()
     }
+}
+
+/// Drops the bare statement that requests fail where another warning about their service says why.
+fn without_explained_failures(mut problems: Vec<Problem>) -> Vec<Problem> {
+    use ProblemKind::{ConnectionsReset, PortsDiffer, RequestsFail};
+    let explains = |problem: &&Problem| {
+        problem.level >= Level::Warning && !matches!(problem.kind, RequestsFail | ConnectionsReset | PortsDiffer)
+    };
+    let explained: BTreeSet<_> = problems.iter().filter(explains).map(|problem| problem.service.clone()).collect();
+    problems.retain(|problem| problem.kind != RequestsFail || !explained.contains(&problem.service));
+    problems
 }

@@ -11,7 +11,7 @@ use crate::{
     budgets::Budgets,
     decline_finding::Finding,
     rates::Rates,
-    summary::{Catalog, CatalogReader, Entry, Peer, Place, Summary},
+    summary::{Catalog, CatalogReader, Entry, Incident, Peer, Place, Summary},
 };
 
 /// A cluster does not report once its summary is this old. One is sent at least every 5 s.
@@ -148,6 +148,11 @@ impl State {
 
     pub(crate) fn reporting(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
         self.names().filter_map(|name| Some((name, self.current(name)?)))
+    }
+
+    /// Returns the incidents of the clusters that report, each with the cluster of its clients.
+    pub(crate) fn incidents(&self) -> impl Iterator<Item = (&ClusterName, &Incident)> {
+        self.reporting().flat_map(|(from, summary)| summary.traffic.incidents.iter().map(move |one| (from, one)))
     }
 
     /// Returns true if a policy lets one cluster at a time serve the service of a route. It need not decide the tiers.

@@ -3,13 +3,16 @@
 //! Its parts change at different rates. Each is compressed by itself: the sender encodes a part only when it has
 //! changed, and a receiver decodes it only when its bytes differ. Each has a limit, to which the sender cuts it.
 
+mod acceptance;
 mod catalog;
 mod catalog_reader;
 mod connections;
 mod declines;
 mod encoded_catalog;
+mod incident;
 mod part;
 mod reported;
+mod review;
 mod shared;
 mod status;
 mod traffic;
@@ -17,17 +20,21 @@ mod transfers;
 
 use prost::Message;
 
-pub(crate) use self::catalog_reader::CatalogReader;
 pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     connections::OpenConnections,
     declines::Declines,
     part::{Content, InvalidSummary, OTHER, Part},
     reported::ReportedProblem,
+    review::Review,
     shared::SharedSummary,
     status::{Config, MAX_OBJECTS, MAX_REFUSALS, Peer, Status, Trust, Unconfirmed},
-    traffic::{Counts, FlowKey, FlowTable, Traffic},
+    traffic::{Counts, FlowKey, FlowTable, Rejections, Traffic},
     transfers::{Ledger, TransferKey, Transfers, Volume},
+};
+pub(crate) use self::{
+    catalog_reader::CatalogReader,
+    incident::{Incident, IncidentKind},
 };
 
 /// No encoded summary is larger.

@@ -2,6 +2,7 @@
 
 mod applications;
 mod costs;
+mod incidents;
 mod problems;
 pub(crate) mod sample;
 mod stories;

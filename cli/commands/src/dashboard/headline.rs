@@ -6,7 +6,10 @@ use futures_util::future::join_all;
 use isthmus_access::target::{ControlPlane, MeshTarget};
 use isthmus_args::ControlSelector;
 use isthmus_client::admin;
-use isthmus_dashboard::api::{Level, Mesh, Problem, ProblemKind, Situation};
+use isthmus_dashboard::api::{
+    Level,
+    overview::{Mesh, Problem, ProblemKind, Situation},
+};
 use isthmus_output::{stdout, terminal::TerminalSize};
 
 /// A control plane that hangs delays the status by this time.
@@ -44,7 +47,8 @@ fn has_cluster(mesh: &Mesh, name: &str) -> bool {
     mesh.clusters.iter().any(|cluster| cluster.name == name)
 }
 
-async fn in_time(control: &ControlPlane) -> Option<Mesh> {
+/// Returns the mesh as one control plane sees it; `None` if it does not answer within seconds.
+pub async fn in_time(control: &ControlPlane) -> Option<Mesh> {
     let answer = tokio::time::timeout(TIMEOUT, admin::get_json(control.admin_address, "/api/v1/mesh")).await;
     serde_json::from_value(answer.ok()?.ok()?).ok()
 }
@@ -68,7 +72,7 @@ fn merge(situation: &mut Situation, other: Situation) {
             situation.problems.push(problem);
         }
     }
-    situation.problems.sort_by_key(|problem| problem.kind);
+    situation.problems.sort_by_key(|problem| (!problem.kind.breaks_promise(), problem.kind));
 }
 
 pub async fn of_control(admin: SocketAddr) -> Option<Situation> {
@@ -125,18 +129,18 @@ mod tests {
     use super::*;
 
     fn situation(level: Level, headline: &str, problems: &[(ProblemKind, &str)]) -> Situation {
-        let problem = |(kind, cluster): &(ProblemKind, &str)| Problem {
-            kind: *kind,
-            cluster: Some((*cluster).into()),
-            text: format!("{kind:?} {cluster}"),
-            ..Problem::default()
+        let problem = |(kind, cluster): &(ProblemKind, &str)| {
+            let mut problem = Problem::default();
+            problem.kind = *kind;
+            problem.cluster = Some((*cluster).into());
+            problem.text = format!("{kind:?} {cluster}");
+            problem
         };
-        Situation {
-            level,
-            headline: headline.into(),
-            detail: String::new(),
-            problems: problems.iter().map(problem).collect(),
-        }
+        let mut situation = Situation::default();
+        situation.level = level;
+        situation.headline = headline.into();
+        situation.problems = problems.iter().map(problem).collect();
+        situation
     }
 
     #[test]

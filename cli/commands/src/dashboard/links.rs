@@ -1,6 +1,6 @@
 //! The links between clusters, for `isthmus status` on Kubernetes.
 
-use isthmus_dashboard::api::{Link, LinkState, Mesh};
+use isthmus_dashboard::api::{Link, LinkState, overview::Mesh};
 use isthmus_output::{table, transport::Transport};
 
 use super::headline::printable;
@@ -44,7 +44,11 @@ mod tests {
             ..link("west", LinkState::Up)
         };
         let links = vec![over_tcp, link("north", LinkState::Lost), link("witness", LinkState::Unknown)];
-        let text = render(&Mesh { observer: "east".into(), at_ms: 61_000, links, ..Mesh::default() });
+        let mut mesh = Mesh::default();
+        mesh.observer = "east".into();
+        mesh.at_ms = 61_000;
+        mesh.links = links;
+        let text = render(&mesh);
         let lines: Vec<_> = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(lines[1..], ["east west 30.0 ms - tcp for 1m UDP is blocked", "east north - - no path -", ""]);
     }

@@ -21,6 +21,7 @@ use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{FailoverRow, OperationRow, StartRequest, Started};
 use isthmus_args::QueryArgs;
+use isthmus_dashboard::api::overview::Problem;
 use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 use isthmus_output::{stdout, time_format::format_time_from_now};
 use tokio::time::Instant;
@@ -30,7 +31,7 @@ use super::{
     control_planes::{ControlPlane, ControlPlanes, Responses},
     operations,
 };
-use crate::shutdown::ShutdownSignal;
+use crate::{dashboard::headline, shutdown::ShutdownSignal};
 
 /// The interval between queries until all traffic has moved, so that the report has precise times.
 const FAST_POLL: Duration = Duration::from_millis(200);
@@ -51,7 +52,7 @@ pub struct DrillRequest {
 }
 
 /// # Errors
-/// If the drill cannot be started, is stopped early, makes more requests fail than before, or leaves connections open.
+/// If the drill cannot be started, or [has not passed](report::Report::failure).
 pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) -> Result<()> {
     // Signals are handled from the start: the process must not end between starting the drill and cancelling it.
     let mut shutdown = ShutdownSignal::listen()?;
@@ -85,24 +86,21 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     };
     let end = drill.run(&mut monitor, &mut shutdown).await;
     let cancelled = operations::cancel_by_name(control, &started.name, &end.reason()).await;
-    let report = monitor.into_report(&control.cluster, drill.started_at.elapsed(), end);
+    let mut report = monitor.into_report(&control.cluster, drill.started_at.elapsed(), end);
+    report.problems = new_problems(control, requested_at.elapsed()).await;
     match prints_progress {
         true => stdout::write_text(&text::report(&report)),
         false => stdout::write_line(query.output.document(&report)?),
     }
     cancelled?;
-    match (report.abort_reason(), report.describe_error_increases()) {
-        (Some(reason), _) => bail!("the drill of {} was stopped after {} s {reason}", report.cluster, report.seconds),
-        (None, Some(increases)) => {
-            bail!("more requests failed during the drill of {} than before: {increases}", report.cluster)
-        }
-        (None, None) if report.has_left_connections() => bail!(
-            "connections to {} stayed open, so the drill has not tested their clients; run it for 30s or longer with \
-             --close-connections",
-            report.cluster
-        ),
-        (None, None) => Ok(()),
-    }
+    report.failure().map_or(Ok(()), |failure| bail!(failure))
+}
+
+/// Returns the problems that a control plane has found within this time. A drill must end even if it does not answer.
+async fn new_problems(control: &ControlPlane, within: Duration) -> Vec<Problem> {
+    let Some(mesh) = headline::in_time(control).await else { return vec![] };
+    let began_ms = mesh.at_ms.saturating_sub(within.as_millis() as u64);
+    mesh.summary.problems.into_iter().filter(|problem| problem.since_ms >= began_ms).collect()
 }
 
 async fn query_failover(controls: &ControlPlanes) -> Result<Responses<Vec<FailoverRow>>> {

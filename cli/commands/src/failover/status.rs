@@ -8,7 +8,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_api::{FailoverRow, OperationRow, TierClusterRow};
 use isthmus_args::{QueryArgs, parse_service};
 use isthmus_dashboard::{
-    api::{Problem, ProblemKind},
+    api::overview::{Problem, ProblemKind},
     shares,
 };
 use isthmus_mesh::escape;
@@ -70,13 +70,14 @@ pub async fn run(target: &MeshTarget, service: Option<&str>, query: &QueryArgs) 
 /// Every control plane knows the problems of the whole mesh, so the first that answers is asked. Those of early releases
 /// know none.
 async fn problems(controls: &ControlPlanes, unreachable: &[UnreachableControl], service: Option<&str>) -> Vec<Problem> {
-    use ProblemKind::{Errors, Hanging, Overloaded, Slow};
+    // The rows say why requests have left a cluster, and have notes on single-active services.
+    use ProblemKind::{NoActiveCluster, StandbyOpen, TwoPrimaries, Unhealthy};
     for control in controls.0.iter().filter(|control| unreachable.iter().all(|one| one.cluster != control.cluster)) {
         let answer = tokio::time::timeout(TIMEOUT, headline::of_control(control.admin_address)).await;
         if let Ok(Some(mut situation)) = answer {
             situation.problems.retain(|problem| {
-                let is_wanted = service.is_none() || problem.service.as_deref() == service;
-                is_wanted && matches!(problem.kind, Hanging | Overloaded | Errors | Slow)
+                let is_wanted = problem.service.as_deref().is_some_and(|name| service.is_none_or(|one| one == name));
+                is_wanted && !matches!(problem.kind, Unhealthy | NoActiveCluster | StandbyOpen | TwoPrimaries)
             });
             return situation.problems;
         }
@@ -323,11 +324,9 @@ pub mod tests {
     fn declined_requests_are_shown_with_their_cause_and_destination() {
         let spilled = [("eu".to_owned(), 0.24), ("ap".to_owned(), 0.03)].into();
         let row = FailoverRow { spilled, ..sample_row("shop/cart", "us", vec![sample_cluster("us", 1.0)]) };
-        let problem = Problem {
-            text: "shop/cart is overloaded\x1b[2J".into(),
-            remedy: "add replicas".into(),
-            ..Problem::default()
-        };
+        let mut problem = Problem::default();
+        problem.text = "shop/cart is overloaded\x1b[2J".into();
+        problem.remedy = "add replicas".into();
         let status = FailoverStatus {
             operations: vec![],
             problems: vec![problem],

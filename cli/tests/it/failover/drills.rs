@@ -3,6 +3,8 @@
 use std::{
     io::{Read, Write},
     net::TcpStream,
+    sync::mpsc::{self, RecvTimeoutError},
+    time::Duration,
 };
 
 use rustix::process::Signal;
@@ -16,50 +18,91 @@ use crate::support::{self, TestMesh, eventually};
 #[test]
 fn a_drill_ends_after_its_time_or_on_request() {
     let (mesh, _) = start_mesh(227);
-    drill_reports_and_leaves_no_operation(&mesh);
+    drill_passes_only_with_traffic(&mesh);
+    while_calling(&mesh, "details", || drill_ends_on_request_and_leaves_no_operation(&mesh));
 }
 
 #[test]
 fn a_drill_that_does_harm_is_aborted() {
     let (mesh, _) = start_mesh(230);
     drill_is_aborted_when_an_objective_is_missed(&mesh);
+    let output = aborted_drill(&mesh, "3h", || send("/status/404", 404, 5));
+    assert_contains(&output, &["of requests are denied or rejected"]);
     drill_is_aborted_when_requests_fail(&mesh);
 }
 
-fn drill_reports_and_leaves_no_operation(mesh: &TestMesh) {
-    let report = json(mesh, &["failover", "drill", "us-west", "--for", "10s", "--reason", "practice"]);
+/// Runs `action` while a client in us-west of the mesh 227 keeps calling a service.
+fn while_calling<T>(mesh: &TestMesh, service: &str, action: impl FnOnce() -> T) -> T {
+    std::thread::scope(|scope| {
+        // It is dropped also if the action panics.
+        let (_running, stop) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            while stop.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+                get("127.228.11.1:15080", service, &format!("/{service}/0"));
+            }
+        });
+        eventually("control counts the requests", || {
+            let status = json(mesh, &["failover", "status", &format!("{service}.bookinfo")]);
+            let mut places =
+                status["rows"].as_array().unwrap().iter().flat_map(|row| row["places"].as_array().unwrap());
+            if places.any(|place| place["requests_per_second"].as_f64() > Some(0.0)) {
+                Ok(())
+            } else {
+                Err(status.to_string())
+            }
+        });
+        action()
+    })
+}
+
+fn drill_passes_only_with_traffic(mesh: &TestMesh) {
+    assert_contains(&mesh.run_err(&["failover", "drill", "eu-west", "--for", "1s"]), &["the drill has proved nothing"]);
+    let drill = ["failover", "drill", "us-west", "--for", "10s", "--reason", "practice"];
+    let report = while_calling(mesh, "reviews", || json(mesh, &drill));
     assert_eq!((&report["end"]["how"], &report["cluster"]), (&"over".into(), &"us-west".into()), "{report}");
     let us_west = report["importers"].as_array().unwrap().iter().find(|row| row["importer"] == "us-west").unwrap();
     assert!(us_west["move_took_seconds"].is_number(), "{report}");
+    let proof =
+        |name| &us_west["services"].as_array().unwrap().iter().find(|row| row["service"] == name).unwrap()["proof"];
+    assert_eq!([proof("bookinfo/reviews"), proof("bookinfo/details")], ["served", "noTraffic"], "{report}");
     eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
+}
+
+/// Only us-west has `details`, which is being called.
+fn drill_ends_on_request_and_leaves_no_operation(mesh: &TestMesh) {
     let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
     drill.wait_for_line("services moved");
     drill.signal(Signal::INT);
     let (has_succeeded, output) = drill.wait();
-    assert!(has_succeeded, "{output}");
+    assert!(!has_succeeded, "{output}");
     assert_contains(
         &output,
         &["drill of us-west, started in us-east by ", "press Ctrl-C", "stopped by Ctrl-C", "SLOWEST P90"],
     );
-    assert_contains(&output, &["bookinfo/details", "did not move"]);
+    assert_contains(&output, &["did not move", "could not leave us-west: bookinfo/details", "no traffic to prove"]);
     wait_for_no_operations(mesh);
     let mut drill = mesh.start(&["failover", "drill", "us-west", "--for", "1h"]);
     drill.wait_for_line("services moved");
     let output = mesh.run_ok(&["cluster", "undrain", "us-west", "--reason", "enough"]);
     assert_cancelled(&output, "drill of us-west", "us-east");
-    let (has_succeeded, output) = drill.wait();
-    assert!(has_succeeded && output.contains("cancelled by another command"), "{output}");
+    assert_contains(&drill.wait().1, &["cancelled by another command"]);
     wait_for_no_operations(mesh);
 }
 
-/// Sends requests from a client in us-west to the service echo, which responds with this status.
+/// Returns the response to a request through this proxy.
+fn get(proxy: &str, service: &str, path: &str) -> String {
+    let mut proxy = TcpStream::connect(proxy).unwrap();
+    let host = format!("{service}.bookinfo.svc.clusterset.local:9080");
+    write!(proxy, "GET http://{host}{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+    let mut response = String::new();
+    proxy.read_to_string(&mut response).unwrap();
+    response
+}
+
+/// Sends requests from a client in us-west of the mesh 230 to the service echo, which responds with this status.
 fn send(path: &str, status: u16, count: usize) {
     for _ in 0..count {
-        let mut proxy = TcpStream::connect("127.231.11.1:15080").unwrap();
-        let host = "echo.bookinfo.svc.clusterset.local:9080";
-        write!(proxy, "GET http://{host}{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
-        let mut response = String::new();
-        proxy.read_to_string(&mut response).unwrap();
+        let response = get("127.231.11.1:15080", "echo", path);
         assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
     }
 }

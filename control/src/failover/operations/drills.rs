@@ -1,5 +1,6 @@
 //! Stops drills that do harm. Each cluster stops a drill for itself if more requests to a service fail than before, if
-//! a service misses an objective, or if no cluster can serve a service any more. So no operator has to watch a drill.
+//! more are denied or rejected, if a service misses an objective, or if no cluster can serve a service any more. So no
+//! operator has to watch a drill.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -35,6 +36,14 @@ pub struct Baseline {
 /// The baseline of each service.
 pub type Baselines = BTreeMap<ServiceName, Baseline>;
 
+/// The denied and rejected ones among the requests of each [`Baseline`]. Services without any are left out.
+pub(super) type Rejected = BTreeMap<ServiceName, u64>;
+
+pub(super) fn rejected_before(traffic: &dyn Traffic) -> Rejected {
+    let counts = traffic.services().into_iter().map(|service| (traffic.rejected_before(&service), service));
+    counts.filter(|(count, _)| *count > 0).map(|(count, service)| (service, count)).collect()
+}
+
 /// The current traffic, as drills are judged by it.
 pub trait Traffic {
     /// Returns the state of all services, for a drill that starts now.
@@ -48,6 +57,16 @@ pub trait Traffic {
 
     /// Returns the results of requests to a service for each of [`drill::WINDOWS`], without those before `since`.
     fn request_counts(&self, service: &ServiceName, indicator: Indicator, since: Duration) -> Vec<RequestCounts>;
+
+    /// Returns how many of the requests of the baseline of a service were denied or rejected.
+    fn rejected_before(&self, _service: &ServiceName) -> u64 {
+        0
+    }
+
+    /// Returns how many of the requests of [`Traffic::request_counts`] were denied or rejected.
+    fn rejected(&self, _service: &ServiceName, _since: Duration) -> Vec<u64> {
+        vec![]
+    }
 
     /// Returns true if a cluster can serve the service.
     fn is_routable(&self, service: &ServiceName) -> bool;
@@ -71,7 +90,8 @@ impl Operations {
             }
             let unknown = Baselines::new();
             let baselines = self.saved.baselines.get(key).unwrap_or(&unknown);
-            if let Some(reason) = abort_reason(inputs.traffic, cluster, tracked, baselines) {
+            let rejected = self.saved.rejected_before.get(key);
+            if let Some(reason) = abort_reason(inputs.traffic, cluster, tracked, baselines, rejected) {
                 history.add(to_history(tracked, &OperationEvent::Aborted(&reason), inputs.at.unix_ms));
                 aborted.push((key.clone(), reason));
             }
@@ -88,6 +108,7 @@ fn abort_reason(
     cluster: &ClusterName,
     drill: &TrackedOperation,
     baselines: &Baselines,
+    rejected_before: Option<&Rejected>,
 ) -> Option<String> {
     let since = drill.since + SETTLE_TIME;
     traffic.services().into_iter().find_map(|service| {
@@ -106,7 +127,15 @@ fn abort_reason(
             };
             drill::objective_stop_reason(objective, &before, windows(objective.indicator))
         };
-        let reason = drill::stop_reason(&baseline.requests, windows(Indicator::Availability))
+        let requests = windows(Indicator::Availability);
+        let more_rejected = || {
+            let failed = rejected_before.and_then(|all| all.get(&service)).copied().unwrap_or(0);
+            let during = requests.iter().zip(traffic.rejected(&service, since));
+            let during = during.map(|(all, failed)| RequestCounts { failed: failed.min(all.requests), ..*all });
+            drill::rejection_stop_reason(&RequestCounts { failed, ..baseline.requests }, during)
+        };
+        let reason = drill::stop_reason(&baseline.requests, requests.iter().copied())
+            .or_else(more_rejected)
             .or_else(|| traffic.objectives(&service).iter().find_map(missed))?;
         Some(format!("{service}: {reason}"))
     })

@@ -44,6 +44,8 @@ pub(super) struct ServiceSteering {
     pub(super) failed_requests: BTreeMap<ClusterName, Window>,
     /// Requests that were refused because no cluster could take them.
     pub(super) refused_requests: Window,
+    /// Requests that were denied or got a 4xx. They move no traffic, and only drills look at them.
+    pub(super) rejected_requests: Window,
     /// The last decision.
     pub(super) tiers: Vec<TierDecision>,
     /// The clusters that come before the reserves in that decision; `None` if it has no reserves.

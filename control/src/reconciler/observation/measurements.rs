@@ -1,19 +1,19 @@
 //! Sums up the reports of proxies and gateways in windows of 5 s. Windows end at multiples of that on the wall clock,
 //! so those of all clusters cover the same time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_dashboard::{
     api::RefusedConnection,
     clip,
     series::Resolution,
-    summary::{Counts, Declines, FlowKey, FlowTable, MAX_REFUSALS, Traffic},
+    summary::{Counts, Declines, FlowKey, FlowTable, MAX_REFUSALS, Rejections, Review, Traffic},
 };
 use isthmus_mesh::name::{ClusterName, ServiceName};
 use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport, TransferReport};
 
 use super::Window;
-use crate::{api::FailoverRow, clients::Role, reconciler::Reconciler};
+use crate::{api::FailoverRow, clients::Role, failover::single_active::is_standby_reason, reconciler::Reconciler};
 
 /// How long a refusal is listed.
 const REFUSAL_RETENTION_MS: u64 = 24 * 3_600_000;
@@ -21,6 +21,8 @@ const REFUSAL_RETENTION_MS: u64 = 24 * 3_600_000;
 const REFUSALS_PER_SERVER: usize = 10;
 /// The endpoints that a report may list as declining, with the sum of the others.
 const MAX_DECLINES: usize = 17;
+/// The kinds of ended connections that count of one report.
+const MAX_CLOSED: usize = 100;
 /// The most reported transfers that wait for the next observation.
 const MAX_TRANSFERS: usize = 100_000;
 
@@ -31,6 +33,7 @@ pub(super) struct Measurements {
     /// When it began, in milliseconds since the process started.
     began_at: u64,
     flows: FlowTable,
+    review: Review,
     /// Since the last observation.
     pub(super) transfers: Vec<TransferReport>,
     sent_bytes: BTreeMap<ClusterName, f64>,
@@ -66,6 +69,7 @@ impl Reconciler {
     /// Adds a report to the current window. Who reports follows from the certificate of the stream.
     pub(in crate::reconciler) fn measure(&mut self, stream: u64, report: &Report) {
         let unix_ms = self.timestamps().unix_ms;
+        let now_ms = self.now_ms();
         let Some(client) = self.clients.by_stream(stream) else { return };
         if report.certificate_expires_ms > 0 {
             client.certificate_expires_ms = Some(report.certificate_expires_ms);
@@ -85,14 +89,49 @@ impl Reconciler {
             let room = MAX_TRANSFERS.saturating_sub(measurements.transfers.len());
             measurements.transfers.extend(report.transfers.iter().take(room).cloned());
         }
-        for load in report.services.iter().filter(|_| client.role == Role::Proxy) {
+        if client.role != Role::Proxy {
+            return;
+        }
+        let is_known = |service: &str| {
+            service.parse().is_ok_and(|service: ServiceName| self.compiled.failover_by_service.contains_key(&service))
+        };
+        for load in &report.services {
             let key = FlowKey { caller: &caller, service: &load.service, cluster: &load.cluster };
-            measurements.flows.add(key, &counts(load), || {
-                let is_known = |service: ServiceName| self.compiled.failover_by_service.contains_key(&service);
+            measurements.flows.add_with_rejections(key, &counts(load), rejections(load), || {
                 let is_local = ["", self.settings.cluster.as_str()].contains(&key.cluster);
-                key.service.parse().is_ok_and(is_known) && (is_local || peer(key.cluster).is_some())
+                is_known(key.service) && (is_local || peer(key.cluster).is_some())
             });
         }
+        for closed in report.closed.iter().take(MAX_CLOSED).filter(|closed| closed.count > 0) {
+            // Without a service, they are connections to the proxy's own workload.
+            if closed.service.is_empty() {
+                measurements.review.record_reset(&caller, &closed.reason, closed.count, now_ms);
+            } else if is_known(&closed.service) {
+                measurements.review.record_reset(&closed.service, &closed.reason, closed.count, now_ms);
+            }
+        }
+    }
+
+    /// Returns the part of a service's requests that each cluster took over after declines, in the last window.
+    pub(in crate::reconciler) fn spilled(&self, service: &ServiceName) -> Option<&BTreeMap<String, f64>> {
+        let spilled = &self.observed.measurements.spilled;
+        if spilled.is_empty() { None } else { spilled.get(&service.to_string()) }
+    }
+
+    /// Returns each service and cluster with requests in a window, or with open connections, that constraints rule out.
+    fn ruled_out(&self, traffic: &Traffic) -> Vec<(String, String)> {
+        let called = traffic.flows().filter(|(_, counts)| counts.total() > 0);
+        let called = called.filter_map(|(key, _)| Some((key.service.parse().ok()?, key.cluster.parse().ok()?)));
+        let mut used: BTreeSet<(ServiceName, ClusterName)> = called.collect();
+        for (service, clusters) in self.failover.connections.totals() {
+            used.extend(clusters.into_keys().map(|cluster| (service.clone(), cluster)));
+        }
+        used.retain(|(service, cluster)| {
+            let reason =
+                self.compiled.failover_by_service.get(service).and_then(|one| one.tier_list.excluded.get(cluster));
+            reason.is_some_and(|reason| !is_standby_reason(reason))
+        });
+        used.into_iter().map(|(service, cluster)| (service.to_string(), cluster.to_string())).collect()
     }
 
     /// Adds to each row where requests went after declines.
@@ -114,7 +153,10 @@ impl Reconciler {
         measurements.bytes_per_second = std::mem::take(&mut measurements.sent_bytes);
         measurements.bytes_per_second.values_mut().for_each(|bytes| *bytes = (*bytes * 1e3 / length_ms as f64).round());
         measurements.refused.retain(|refusal| unix_ms.saturating_sub(refusal.at_ms) < REFUSAL_RETENTION_MS);
-        let traffic = std::mem::take(&mut measurements.flows).finish(length_ms);
+        let mut traffic = std::mem::take(&mut measurements.flows).finish(length_ms);
+        let ruled_out = self.ruled_out(&traffic);
+        let measurements = &mut self.observed.measurements;
+        measurements.review.review(&mut traffic, &ruled_out, now);
         self.observed.catalog.record_calls(&traffic, now);
         measurements.spilled = spilled_parts(&traffic);
         let soonest = self.clients.connected().filter_map(|(_, client)| client.certificate_expires_ms).min();
@@ -154,6 +196,16 @@ fn counts(load: &ServiceLoadReport) -> Counts {
         },
         None => Counts { latency: load.latency.clone(), failed: load.errors, ..attempts },
     }
+}
+
+fn rejections(load: &ServiceLoadReport) -> Rejections {
+    let mut rejections = Rejections::default();
+    if let Some(calls) = &load.calls {
+        rejections.denied = calls.denied;
+        rejections.rejected = calls.rejected;
+        rejections.sent_back = calls.sent_back;
+    }
+    rejections
 }
 
 fn spilled_parts(traffic: &Traffic) -> BTreeMap<String, BTreeMap<String, f64>> {

@@ -42,6 +42,27 @@ pub struct ConfigObject {
     pub note: Option<String>,
 }
 
+impl ConfigObject {
+    /// Returns true if objects of this kind may restrict requests. A file that cannot be read may have any.
+    #[must_use]
+    pub fn may_protect(kind: &str) -> bool {
+        matches!(
+            kind,
+            "AuthorizationPolicy"
+                | "PeerAuthentication"
+                | "RequestAuthentication"
+                | "BackendTLSPolicy"
+                | "FailoverPolicy"
+                | "RateLimit"
+                | "Sidecar"
+                | "EnvoyFilter"
+                | "TrafficExtension"
+                | "WasmPlugin"
+                | "File"
+        )
+    }
+}
+
 /// The effect of a fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

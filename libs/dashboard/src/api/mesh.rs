@@ -1,54 +1,9 @@
-//! The answer of `GET mesh`.
+//! The parts of the answer of `GET mesh`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    events::Level,
-    failover::Activity,
-    problems::{LinkFinding, Problem},
-};
-
-/// The state of the whole mesh.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Mesh {
-    /// The mesh's domain.
-    pub mesh: String,
-    /// The cluster that answers.
-    pub observer: String,
-    /// When it answers.
-    pub at_ms: u64,
-    /// The situation in words.
-    pub summary: Situation,
-    /// False if the federation cannot commit changes. Traffic goes on.
-    pub quorum: bool,
-    /// The requests of all clusters that report.
-    pub totals: Totals,
-    /// All clusters, west to east as far as the names of their regions tell.
-    pub clusters: Vec<Cluster>,
-    /// The links, once for each direction.
-    pub links: Vec<Link>,
-    /// Requests by the cluster of the client and of the server. Pairs without any are left out.
-    pub traffic: Vec<Traffic>,
-    /// The failovers and operations in force.
-    pub activities: Vec<Activity>,
-    /// What needs a person soon.
-    pub attention: Vec<Attention>,
-}
-
-/// The situation of the mesh in words.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Situation {
-    /// The harm to requests; never `info`.
-    pub level: Level,
-    /// One or two short sentences.
-    pub headline: String,
-    /// The consequences.
-    pub detail: String,
-    /// The causes, the most fundamental first; at most 20.
-    #[serde(default)]
-    pub problems: Vec<Problem>,
-}
+use super::{events::Level, link_finding::LinkFinding};
 
 /// Requests over the last 5 s, as their clients saw them. A TCP connection counts as one request without latency.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::Dashboard;
 use crate::{
     api::{
-        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Mesh, Objective, Prices, Rollout, Scenario,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Objective, Prices, Rollout, Scenario,
         Service, ServiceDetail, Simulation, Totals, Trust,
+        overview::{Mesh, Problem},
     },
     error::Error,
     series::Series,
@@ -19,8 +20,13 @@ use crate::{
 };
 
 impl Dashboard {
+    /// Returns [`Dashboard::overview`] in the types of 0.4.0.
+    pub fn mesh(&self, series: Option<&Series>) -> crate::api::Mesh {
+        self.overview(series).into()
+    }
+
     /// Returns the state of the mesh, with this series or else with the last hour.
-    pub fn mesh(&self, series: Option<&Series>) -> Mesh {
+    pub fn overview(&self, series: Option<&Series>) -> Mesh {
         let Self { state, assessment, journal, totals, .. } = self;
         let activities = activities(state, assessment, journal);
         Mesh {
@@ -36,6 +42,11 @@ impl Dashboard {
             activities,
             attention: attention(state),
         }
+    }
+
+    /// Returns the problems, also those for which [`Dashboard::overview`] has no room. There are at most 500.
+    pub fn problems(&self) -> impl Iterator<Item = &Problem> {
+        self.diagnosis.problems.iter().chain(&self.diagnosis.unlisted)
     }
 
     /// Returns all services: those in trouble first, then by requests.

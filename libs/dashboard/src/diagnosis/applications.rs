@@ -9,7 +9,7 @@ use super::{
     symptom::Symptom,
 };
 use crate::{
-    api::ProblemKind,
+    api::overview::ProblemKind,
     assessment::has_errors,
     decline_finding::Finding,
     state::{Route, State},

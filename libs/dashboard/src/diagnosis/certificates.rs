@@ -3,7 +3,7 @@
 
 use super::symptom::Symptom;
 use crate::{
-    api::{ProblemKind, RootRole, TrustDomain},
+    api::{RootRole, TrustDomain, overview::ProblemKind},
     state::State,
 };
 

@@ -2,7 +2,7 @@
 
 use super::symptom::Symptom;
 use crate::{
-    api::{Health, ProblemKind},
+    api::{Health, overview::ProblemKind},
     assessment::Assessment,
     state::{Member, State},
     summary::{Peer, Status},

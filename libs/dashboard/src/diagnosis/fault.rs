@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use isthmus_mesh::name::ClusterName;
 
 use crate::{
-    api::ProblemKind,
+    api::overview::ProblemKind,
     decline_finding::{Condition, Finding},
 };
 

@@ -2,7 +2,7 @@
 
 use super::symptom::Symptom;
 use crate::{
-    api::{Federation, Health, LinkState, Member, MemberRole, ProblemKind},
+    api::{Federation, Health, LinkState, Member, MemberRole, overview::ProblemKind},
     state::State,
     summary::Peer,
 };

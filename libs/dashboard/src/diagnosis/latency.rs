@@ -9,7 +9,7 @@ use super::{
     fault::Fault,
     requests::{ByClient, Requests, SLOW_ABOVE_MS},
 };
-use crate::{api::ProblemKind, rates::Rate, state::State};
+use crate::{api::overview::ProblemKind, rates::Rate, state::State};
 
 /// A median is slow at this multiple of the one that it is compared with.
 const SLOW_FACTOR: f64 = 4.0;
@@ -51,6 +51,10 @@ impl UsualLatencies {
         self.0.retain(|_, usual| state.now_ms.abs_diff(usual.updated_ms) < RETENTION_MS);
         for (service, load) in &state.rates.services {
             let Some(median_ms) = load.rate.quantile(0.5) else { continue };
+            // While requests pile up, the few that end are the fast ones.
+            if load.rate.attempts_started > 2.0 * load.rate.attempts_ended {
+                continue;
+            }
             if let Some(usual) = self.0.get_mut(service) {
                 let weight = if slow.contains(service.as_str()) { WEIGHT_WHILE_SLOW } else { WEIGHT };
                 usual.median_ms += weight * (median_ms - usual.median_ms);

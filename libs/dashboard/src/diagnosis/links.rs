@@ -4,7 +4,7 @@ use isthmus_mesh::name::ClusterName;
 
 use super::symptom::Symptom;
 use crate::{
-    api::{Health, LinkFinding, LinkState, ProblemKind},
+    api::{Health, LinkFinding, LinkState, overview::ProblemKind},
     state::State,
     summary::Peer,
     words::percent,

@@ -2,7 +2,7 @@
 
 use super::symptom::Symptom;
 use crate::{
-    api::ProblemKind,
+    api::overview::ProblemKind,
     state::State,
     summary::{ReportedProblem, Status},
 };
@@ -33,8 +33,9 @@ fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Sympt
         WrongClock,
     };
     // A cluster cannot claim a kind that hides the headline of an outage, and a later release may have more kinds.
+    let kind = ProblemKind::from(problem.kind);
     let is_known = matches!(
-        problem.kind,
+        kind,
         TakenOver
             | LostMesh
             | JoinFailing
@@ -45,7 +46,7 @@ fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Sympt
             | TwoPrimaries
             | StandbyOpen
     );
-    let symptom = Symptom::new(if is_known { problem.kind } else { Degraded }, problem.text.clone());
+    let symptom = Symptom::new(if is_known { kind } else { Degraded }, problem.text.clone());
     let symptom = symptom.remedy(&problem.remedy).seen_from(reporter);
     let symptom = match &problem.service {
         // Every switchover shows such symptoms for a moment.
@@ -54,7 +55,7 @@ fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Sympt
     };
     match state.names().find(|name| Some(name.as_str()) == problem.cluster.as_deref()) {
         Some(name) => symptom.cluster(name.as_str()),
-        None if problem.kind == WrongClock => symptom,
+        None if kind == WrongClock => symptom,
         None => symptom.cluster(reporter),
     }
 }

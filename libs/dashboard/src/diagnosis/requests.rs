@@ -7,7 +7,7 @@ use isthmus_mesh::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
 
 use super::{fault::Fault, links::may_harm_requests};
 use crate::{
-    api::ProblemKind,
+    api::overview::ProblemKind,
     assessment::has_errors,
     rates::Rate,
     state::State,
@@ -31,6 +31,8 @@ pub(super) struct Requests<'a> {
     pub(super) services: BTreeMap<&'a str, BTreeMap<&'a ClusterName, ByClient<'a>>>,
     /// The part of all requests of the mesh that failed, whatever the reason.
     pub(super) failed_ratio: f64,
+    /// The part that proxies denied.
+    pub(super) denied_ratio: f64,
     /// The calls that fail, wait or are slow, by their caller and its cluster. They include those over any link.
     bad_calls: BTreeMap<(&'a str, &'a ClusterName), Vec<BadCall<'a>>>,
 }
@@ -42,12 +44,15 @@ struct BadCall<'a> {
 
 impl<'a> Requests<'a> {
     pub(super) fn new(state: &'a State) -> Self {
-        let mut requests = Self { services: BTreeMap::new(), failed_ratio: 0.0, bad_calls: BTreeMap::new() };
+        let mut requests =
+            Self { services: BTreeMap::new(), failed_ratio: 0.0, denied_ratio: 0.0, bad_calls: BTreeMap::new() };
         let mut suspects: BTreeSet<_> = state.declines.iter().map(|finding| finding.service.as_str()).collect();
         let mut all = 0.0;
         let mut failed = 0.0;
+        let mut denied = 0.0;
         for (from, summary) in state.reporting() {
-            for (key, counts) in summary.traffic.flows() {
+            for (key, counts, rejections) in summary.traffic.flows_with_rejections() {
+                denied += rejections.denied as f64;
                 all += counts.total() as f64;
                 failed += counts.failed.saturating_add(counts.refused) as f64;
                 let is_late = is_mostly_slow(counts) || counts.attempts_started > 0 && counts.attempts_ended == 0;
@@ -64,6 +69,7 @@ impl<'a> Requests<'a> {
         }
         // A gRPC status may arrive in a later window than its response head.
         requests.failed_ratio = if failed > 0.0 { failed / f64::max(all, failed) } else { 0.0 };
+        requests.denied_ratio = if denied > 0.0 { denied / f64::max(all, denied) } else { 0.0 };
         if !suspects.is_empty() {
             requests.add_flows(state, &suspects);
         }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::symptom::Symptom;
 use crate::{
-    api::ProblemKind,
+    api::overview::ProblemKind,
     state::State,
     summary::{Cause, RouteState},
     words::list,

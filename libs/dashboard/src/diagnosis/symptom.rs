@@ -1,7 +1,10 @@
 //! A sign of a problem at one moment, as one cluster sees it.
 
 use crate::{
-    api::{Level, Problem, ProblemKind},
+    api::{
+        Level,
+        overview::{Problem, ProblemKind},
+    },
     decline_finding::Finding,
     words::clip,
 };
@@ -30,7 +33,7 @@ pub(super) struct Symptom {
     pub(super) declines: Option<Finding>,
     /// A sentence that may head the page. It says more than the state of the symptom's service.
     pub(super) headline: Option<String>,
-    level: Level,
+    pub(super) level: Level,
     text: String,
     remedy: String,
 }

@@ -3,7 +3,10 @@
 use isthmus_mesh::name::ClusterName;
 
 use crate::{
-    api::{ConfigState, Event, EventKind, Health, Level, Problem, ProblemKind, RootRole, ServiceState},
+    api::{
+        ConfigState, Event, EventKind, Health, Level, RootRole, ServiceState,
+        overview::{Problem, ProblemKind},
+    },
     assessment::{Assessment, Trouble, Verdict},
     state::{RunningOperation, State},
     summary::{RouteState, Summary},
@@ -86,14 +89,19 @@ fn operation(RunningOperation { origin, operation, .. }: &RunningOperation) -> (
     (format!("operation/{origin}/{}/{}", operation.name, operation.created_ms), event)
 }
 
-/// Returns the problems of links and members that are up, and of applications that hang or whose requests are declined.
-/// The others have events of their clusters and services.
+/// Returns broken promises, the problems of links and members that are up, and those of services that fail no requests.
+/// The others have events of their clusters, services and objects.
 pub(crate) fn of_problems(problems: &[Problem]) -> impl Iterator<Item = (String, Event)> {
     // A link that is full at each backup would push the rarer events out of the journal.
     let is_event = |problem: &&Problem| {
-        use ProblemKind::{Hanging, NotReplicating, Overloaded};
+        use ProblemKind::{ConnectionsReset, Denied, Hanging, NotReplicating, Overloaded, Rejected, SpillRefused};
         let has_declines = !problem.pods.is_empty() || problem.zone.is_some() || !problem.spilled.is_empty();
-        let has_own_event = has_declines || matches!(problem.kind, NotReplicating | Hanging | Overloaded);
+        let has_own_event = has_declines
+            || problem.kind.breaks_promise()
+            || matches!(
+                problem.kind,
+                NotReplicating | Hanging | Overloaded | Denied | Rejected | SpillRefused | ConnectionsReset
+            );
         problem.level >= Level::Warning && (problem.kind.degrades_link() || has_own_event)
     };
     problems.iter().filter(is_event).map(|problem| {

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{api::ProblemKind, words::clip};
+use crate::{
+    api::{ProblemKind, overview},
+    words::clip,
+};
 
 /// The number of problems in a summary.
 const MAX_PROBLEMS: usize = 8;
@@ -29,7 +32,7 @@ pub struct ReportedProblem {
 impl ReportedProblem {
     /// Cuts a list to the limits of a summary.
     pub fn limit(problems: &mut Vec<Self>) {
-        problems.sort_by_key(|problem| !problem.kind.breaks_promise());
+        problems.sort_by_key(|problem| !overview::ProblemKind::from(problem.kind).breaks_promise());
         problems.truncate(MAX_PROBLEMS);
         for problem in problems {
             problem.service = problem.service.as_deref().map(|service| clip(service, MAX_TEXT));

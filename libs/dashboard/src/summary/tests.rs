@@ -74,7 +74,7 @@ fn a_changed_byte_is_rejected_or_leaves_all_answers_working() {
         sample.dashboard.update(sample.membership.clone(), now_ms);
         let simulation =
             sample.dashboard.simulate(Scenario { drained: Some("us-east-1".into()), ..Scenario::default() });
-        assert_eq!((sample.dashboard.mesh(None).clusters.len(), simulation.unwrap().clusters.len()), (3, 3));
+        assert_eq!((sample.dashboard.overview(None).clusters.len(), simulation.unwrap().clusters.len()), (3, 3));
     }
     assert!((1..300).contains(&accepted), "{accepted}");
 }

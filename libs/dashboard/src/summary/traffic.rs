@@ -8,6 +8,7 @@ use prost::Message;
 
 use super::{
     declines::{Declines, MAX_ENTRIES, NAME_BUDGET},
+    incident::{Incident, MAX_INCIDENTS},
     part::{Content, InvalidSummary, OTHER, require},
     status::MAX_CLUSTERS,
 };
@@ -72,6 +73,29 @@ impl Counts {
     }
 }
 
+/// The requests of a flow that were turned down without a failure. Releases up to 0.4 neither send nor read them.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Rejections {
+    /// Requests and connections that the server's proxy has denied.
+    #[prost(uint64, tag = "1")]
+    pub denied: u64,
+    /// Other requests that got a 4xx, or an equivalent gRPC status.
+    #[prost(uint64, tag = "2")]
+    pub rejected: u64,
+    /// Spilled requests that the cluster has sent back. They are not among the requests of the flow.
+    #[prost(uint64, tag = "3")]
+    pub sent_back: u64,
+}
+
+impl Rejections {
+    fn add(&mut self, more: Self) {
+        self.denied = self.denied.saturating_add(more.denied);
+        self.rejected = self.rejected.saturating_add(more.rejected);
+        self.sent_back = self.sent_back.saturating_add(more.sent_back);
+    }
+}
+
 /// The names of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlowKey<'a> {
@@ -94,6 +118,8 @@ struct Flow {
     cluster: u32,
     #[prost(message, required, tag = "4")]
     counts: Counts,
+    #[prost(message, optional, tag = "5")]
+    rejections: Option<Rejections>,
 }
 
 /// The flows of a window that has ended.
@@ -105,16 +131,23 @@ pub struct Traffic {
     names: Vec<String>,
     #[prost(message, repeated, tag = "3")]
     flows: Vec<Flow>,
+    /// Releases up to 0.4 neither send nor read them.
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) incidents: Vec<Incident>,
 }
 
 impl Traffic {
     /// Returns the flows.
     pub fn flows(&self) -> impl Iterator<Item = (FlowKey<'_>, &Counts)> {
+        self.flows_with_rejections().map(|(key, counts, _)| (key, counts))
+    }
+
+    pub(crate) fn flows_with_rejections(&self) -> impl Iterator<Item = (FlowKey<'_>, &Counts, Rejections)> {
         let name = |index: u32| self.names.get(index as usize).map(String::as_str);
         self.flows.iter().filter_map(move |flow| {
             let key =
                 FlowKey { caller: name(flow.caller)?, service: name(flow.service)?, cluster: name(flow.cluster)? };
-            Some((key, &flow.counts))
+            Some((key, &flow.counts, flow.rejections.unwrap_or_default()))
         })
     }
 
@@ -132,24 +165,32 @@ impl Content for Traffic {
     }
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
-        let traffic = Self::decode(bytes)?;
+        let mut traffic = Self::decode(bytes)?;
         let is_name = |name: &String| name.len() <= MAX_NAME && name.bytes().all(|byte| byte.is_ascii_graphic());
         require(traffic.flows.len() <= 2 * MAX_FLOWS + MAX_CLUSTERS, "the number of flows")?;
         require(traffic.names.len() <= 3 * traffic.flows.len() && traffic.names.iter().all(is_name), "a flow's name")?;
         require(traffic.flows.iter().all(|flow| flow.counts.latency.len() <= LATENCY_BUCKETS), "a histogram")?;
         let are_valid = |all: &[Declines]| all.len() <= MAX_ENTRIES && all.iter().all(Declines::has_valid_names);
         require(traffic.flows.iter().all(|flow| are_valid(&flow.counts.declines)), "a list of declines")?;
+        // A later release may have a higher limit.
+        traffic.incidents.truncate(MAX_INCIDENTS);
+        require(traffic.incidents.iter().flat_map(Incident::names).all(is_name), "a name in an incident")?;
         Ok(traffic)
     }
 
     fn shrink(&mut self) {
-        let mut flows: Vec<_> = self.flows().collect();
-        flows.sort_by_key(|(_, counts)| {
+        let mut flows: Vec<_> = self.flows_with_rejections().collect();
+        flows.sort_by_key(|(_, counts, _)| {
             Reverse((counts.failed.max(counts.refused), !counts.declines.is_empty(), counts.total()))
         });
         let mut table = FlowTable { limit: flows.len() / 3, ..FlowTable::default() };
-        flows.into_iter().for_each(|(key, counts)| table.add(key, counts, || true));
-        *self = table.finish(self.window_ms);
+        // The incidents are the last to go.
+        let kept = if table.limit == 0 { self.incidents.len() / 2 } else { self.incidents.len() };
+        for (key, counts, rejections) in flows {
+            table.add_with_rejections(key, counts, rejections, || true);
+        }
+        let incidents = self.incidents.drain(..kept).collect();
+        *self = Self { incidents, ..table.finish(self.window_ms) };
     }
 }
 
@@ -174,9 +215,23 @@ impl Default for FlowTable {
 impl FlowTable {
     /// Adds to a flow. A new one is ignored unless `exists` confirms its service and its cluster.
     pub fn add(&mut self, key: FlowKey<'_>, counts: &Counts, exists: impl FnOnce() -> bool) {
+        self.add_with_rejections(key, counts, Rejections::default(), exists);
+    }
+
+    /// Does the same as [`FlowTable::add`], and adds what was turned down.
+    pub fn add_with_rejections(
+        &mut self,
+        key: FlowKey<'_>,
+        counts: &Counts,
+        rejections: Rejections,
+        exists: impl FnOnce() -> bool,
+    ) {
         let index = self.find(key).or_else(|| exists().then(|| self.find_or_insert(self.within_limit(key))));
         if let Some(flow) = index.and_then(|index| self.traffic.flows.get_mut(index)) {
             flow.counts.add(counts, &mut self.name_budget);
+            if rejections != Rejections::default() {
+                flow.rejections.get_or_insert_default().add(rejections);
+            }
         }
     }
 
@@ -209,7 +264,7 @@ impl FlowTable {
             })
         });
         *self.flow_indexes.entry([caller, service, cluster]).or_insert_with(|| {
-            flows.push(Flow { caller, service, cluster, counts: Counts::default() });
+            flows.push(Flow { caller, service, cluster, counts: Counts::default(), rejections: None });
             flows.len() - 1
         })
     }

@@ -5,7 +5,10 @@ use super::{
     sample::Sample,
 };
 use crate::{
-    api::*,
+    api::{
+        overview::{Problem, ProblemKind, Situation},
+        *,
+    },
     summary::{Counts, Declines, FlowKey, FlowTable, Part, Summary},
 };
 

@@ -5,7 +5,11 @@ use isthmus_mesh::failover::window::latency_bucket;
 use super::sample::Sample;
 use crate::{
     UNKNOWN_ROOT,
-    api::*,
+    api::{
+        self,
+        overview::{ProblemKind, Situation},
+        *,
+    },
     summary::{Catalog, Counts, FlowKey, FlowTable, Part, Peer, ReportedProblem, Status, Summary},
 };
 
@@ -25,7 +29,7 @@ pub(super) fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut S
         }
         sample.dashboard.update(sample.membership.clone(), sample.now_ms);
     }
-    sample.dashboard.mesh(None).summary
+    sample.dashboard.overview(None).summary
 }
 
 fn unchanged(_: usize, _: &mut Summary) {}
@@ -168,7 +172,7 @@ fn findings_of_another_cluster_are_cut_to_their_limits() {
     let long = LinkFinding { kind: "k".repeat(99), message: "\x1b[2J".repeat(500) };
     let situation = run(&mut sample, 4, east_from_west(|peer| peer.link.findings = vec![long.clone(); 50]));
     assert_eq!(situation.problems[0].text, " [2J".repeat(100));
-    assert_eq!(sample.dashboard.mesh(None).links[0].findings.len(), LinkFinding::MAX_PER_LINK);
+    assert_eq!(sample.dashboard.overview(None).links[0].findings.len(), LinkFinding::MAX_PER_LINK);
 }
 
 #[test]
@@ -321,21 +325,22 @@ fn an_authority_is_a_notice_then_a_warning_and_is_named_when_it_has_expired() {
 
 #[test]
 fn what_another_cluster_reports_is_listed_with_its_source_and_cannot_claim_any_kind() {
-    let reporting = |kind: ProblemKind| {
+    let reporting = |kind: api::ProblemKind| {
         let problem = ReportedProblem { kind, cluster: Some("eu-west-1".into()), ..ReportedProblem::default() };
         run(&mut Sample::new(3, 3), 1, status_of(EAST, move |status| status.problems = vec![problem.clone()]))
     };
-    let copied = reporting(ProblemKind::Copied);
+    let copied = reporting(api::ProblemKind::Copied);
     assert_eq!(copied.headline, "eu-west-1 is running twice.");
     assert_eq!(copied.problems[0].seen_from, ["us-east-1"]);
-    assert_eq!(kinds(&reporting(ProblemKind::AuthorityExpired)), [ProblemKind::Degraded]);
+    assert_eq!(kinds(&reporting(api::ProblemKind::AuthorityExpired)), [ProblemKind::Degraded]);
 }
 
 #[test]
 fn a_switchover_is_a_problem_once_it_lasts() {
     let held = || {
         let service = Some("shop/db".to_owned());
-        let problem = ReportedProblem { kind: ProblemKind::NoActiveCluster, service, ..ReportedProblem::default() };
+        let problem =
+            ReportedProblem { kind: api::ProblemKind::NoActiveCluster, service, ..ReportedProblem::default() };
         status_of(EAST, move |status| status.problems = vec![problem.clone()])
     };
     let mut sample = Sample::new(3, 3);
@@ -346,8 +351,8 @@ fn a_switchover_is_a_problem_once_it_lasts() {
 #[test]
 fn a_second_writer_comes_before_every_other_problem() {
     let problem = |kind| ReportedProblem { kind, service: Some("shop/db".to_owned()), ..ReportedProblem::default() };
-    let mut problems = vec![problem(ProblemKind::Copied); 8];
-    problems.push(problem(ProblemKind::StandbyOpen));
+    let mut problems = vec![problem(api::ProblemKind::Copied); 8];
+    problems.push(problem(api::ProblemKind::StandbyOpen));
     ReportedProblem::limit(&mut problems);
     let mut sample = Sample::new(3, 3);
     let situation = run(&mut sample, 5, status_of(EAST, move |status| status.problems.clone_from(&problems)));
@@ -366,5 +371,5 @@ fn a_control_plane_with_heartbeats_and_without_summaries_is_not_healthy() {
         sample.dashboard.set_summary(&sample.names[WEST], summary, sample.now_ms);
         sample.dashboard.update(sample.membership.clone(), sample.now_ms);
     }
-    assert_eq!(kinds(&sample.dashboard.mesh(None).summary), [ProblemKind::Degraded]);
+    assert_eq!(kinds(&sample.dashboard.overview(None).summary), [ProblemKind::Degraded]);
 }

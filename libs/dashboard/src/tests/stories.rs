@@ -7,7 +7,7 @@ use isthmus_mesh::statement::operation::{Action, Operation};
 use super::sample::Sample;
 use crate::{
     Error, RunningOperation,
-    api::*,
+    api::{overview::Mesh, *},
     summary::{Config, Part},
 };
 
@@ -30,7 +30,7 @@ impl Sample {
             }
             self.dashboard.update(self.membership.clone(), self.now_ms);
         }
-        self.dashboard.mesh(None)
+        self.dashboard.overview(None)
     }
 
     fn states(&self) -> Vec<ServiceState> {

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    api::{Activity, ActivityKind, Health, Level, Problem, ProblemKind, ServiceState, Situation},
+    api::{
+        Activity, ActivityKind, Health, Level, ServiceState,
+        overview::{Problem, ProblemKind, Situation},
+    },
     assessment::{Assessment, Trouble},
     diagnosis::Diagnosis,
     state::State,
@@ -26,13 +29,14 @@ pub(crate) fn situation(
         .map(|headline| (Level::Warning, headline))
         .or_else(|| Some((Level::Notice, transition(assessment, activities)?)))
         .or_else(|| Some((Level::Notice, first_problem(problems, Level::Notice)?)))
-        .unwrap_or_else(|| (Level::Ok, without_problems(state, assessment, diagnosis.failed_ratio)));
+        .unwrap_or_else(|| (Level::Ok, without_problems(state, assessment, diagnosis)));
     let broken = problems.first().filter(|problem| problem.kind.breaks_promise());
     let headline = match broken.and_then(|problem| first_problem(problems, problem.level)) {
         Some(promise) if promise != headline => format!("{promise} {headline}"),
         _ => headline,
     };
     let mut sentences = consequences(state, assessment);
+    sentences.extend(turned_down(problems, Level::Warning));
     if sentences.is_empty() {
         sentences.push(match level {
             Level::Ok => "Nothing is failing over and nothing is being drained.".into(),
@@ -42,6 +46,9 @@ pub(crate) fn situation(
             }
             _ if problems.iter().any(|problem| problem.kind == ProblemKind::NoActiveCluster) => {
                 "New connections wait or fail.".into()
+            }
+            _ if problems.iter().any(|problem| problem.kind == ProblemKind::RequestsFail) => {
+                "Requests have failed in the last seconds.".into()
             }
             _ => "No service is failing.".into(),
         });
@@ -54,23 +61,39 @@ pub(crate) fn situation(
     Situation { level, headline, detail: sentences.join(" "), problems: problems.clone() }
 }
 
-/// Failures that are too few to degrade a service raise no alarm, but the mesh is not called healthy with them.
-fn without_problems(state: &State, assessment: &Assessment, failed_ratio: f64) -> String {
+/// Failures that are too few to degrade a service raise no alarm, and denials may be intended. But the mesh is not called
+/// healthy with either.
+fn without_problems(state: &State, assessment: &Assessment, diagnosis: &Diagnosis) -> String {
     let clusters = match assessment.clusters.len() {
         0 | 1 => format!("{} is", state.local),
         2 => "Both clusters are".into(),
         clusters => format!("All {clusters} clusters are"),
     };
-    if failed_ratio > 0.0 {
-        format!("{clusters} up. {}", failed_requests(failed_ratio))
+    if diagnosis.failed_ratio > 0.0 {
+        format!("{clusters} up. {}", failed_requests(diagnosis.failed_ratio))
+    } else if diagnosis.denied_ratio > 0.0 {
+        format!("{clusters} up. {} of the requests are denied.", small_percent(diagnosis.denied_ratio))
+    } else if let Some(rejections) = turned_down(&diagnosis.problems, Level::Notice) {
+        format!("{clusters} up. {rejections}")
     } else {
         format!("{clusters} healthy.")
     }
 }
 
 fn failed_requests(ratio: f64) -> String {
-    let part = if ratio < 0.001 { "Under 0.1 %".into() } else { percent(ratio) };
-    format!("{part} of the requests fail.")
+    format!("{} of the requests fail.", small_percent(ratio))
+}
+
+fn small_percent(ratio: f64) -> String {
+    if ratio < 0.001 { "Under 0.1 %".into() } else { percent(ratio) }
+}
+
+/// Names the services with problems of this level that deny or reject a caller.
+fn turned_down(problems: &[Problem], level: Level) -> Option<String> {
+    let is_rejection = |problem: &&Problem| matches!(problem.kind, ProblemKind::Denied | ProblemKind::Rejected);
+    let of_level = problems.iter().filter(is_rejection).filter(|problem| problem.level == level);
+    let services = list(of_level.filter_map(|problem| problem.service.as_deref()));
+    (!services.is_empty()).then(|| format!("Requests to {services} are denied or rejected."))
 }
 
 /// To a cluster that has moved, all others look down.
@@ -90,7 +113,8 @@ fn expired_authority(problems: &[Problem]) -> Option<String> {
 fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
     let kind = problems.iter().find(|problem| problem.level == level)?.kind;
     let names = |name: fn(&Problem) -> Option<&str>| {
-        let names: BTreeSet<_> = problems.iter().filter(|problem| problem.kind == kind).filter_map(name).collect();
+        let names: BTreeSet<_> =
+            problems.iter().filter(|problem| problem.kind == kind && problem.level == level).filter_map(name).collect();
         names.into_iter().collect::<Vec<_>>()
     };
     let clusters = names(|problem| problem.cluster.as_deref());
@@ -114,6 +138,11 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         ProblemKind::NoActiveCluster => sentence(&services, IS, "served by no cluster"),
         ProblemKind::TwoPrimaries => sentence(&services, ["may have"; 2], "primaries in several clusters"),
         ProblemKind::StandbyOpen => sentence(&services, HAS, "a standby that may accept writes"),
+        ProblemKind::ResidencyBroken => sentence(&services, IS, "used in a cluster that constraints rule out"),
+        ProblemKind::PolicyRejected => sentence(&clusters, HAS, "a rejected policy"),
+        ProblemKind::SpillRefused => sentence(&services, HAS, "a standby that refuses its requests"),
+        ProblemKind::RequestsFail => sentence(&services, HAS, "callers whose requests fail"),
+        ProblemKind::ConnectionsReset => sentence(&services, HAS, "lost open connections"),
         ProblemKind::Slow => sentence(&services, IS, "slow"),
         ProblemKind::PortsDiffer => sentence(&services, IS, "exported with different ports"),
         _ => sentence(&services, IS, "degraded").or_else(|| sentence(&clusters, IS, "degraded")),

@@ -8,6 +8,8 @@
 //! working. So four failures of four requests stop a drill, and noise at the old rate does not, whatever the request
 //! rate. The check looks at several windows ([`WINDOWS`]).
 //!
+//! The same test applies to the requests that are denied or rejected.
+//!
 //! For a service with objectives, a significant rise of bad requests stops the drill as soon as an objective is missed.
 
 use std::{f64::consts::PI, time::Duration};
@@ -71,10 +73,27 @@ pub fn has_risen(before: &RequestCounts, now: &RequestCounts) -> bool {
 /// Returns the reason to stop a drill, from the results in each window. `None` if it may continue.
 #[must_use]
 pub fn stop_reason(before: &RequestCounts, windows: impl IntoIterator<Item = RequestCounts>) -> Option<String> {
+    describe_rise("fail", before, windows)
+}
+
+/// Returns the same as [`stop_reason`] for counts whose `failed` requests were denied, or rejected with a 4xx.
+#[must_use]
+pub fn rejection_stop_reason(
+    before: &RequestCounts,
+    windows: impl IntoIterator<Item = RequestCounts>,
+) -> Option<String> {
+    describe_rise("are denied or rejected", before, windows)
+}
+
+fn describe_rise(
+    harm: &str,
+    before: &RequestCounts,
+    windows: impl IntoIterator<Item = RequestCounts>,
+) -> Option<String> {
     let now = windows.into_iter().find(|now| has_risen(before, now))?;
     let percent = |counts: &RequestCounts| format!("{:.1} %", counts.error_rate() * 100.0);
     let (current, previous) = (percent(&now), percent(before));
-    Some(format!("{current} of requests fail, {previous} before the drill ({} of {})", now.failed, now.requests))
+    Some(format!("{current} of requests {harm}, {previous} before the drill ({} of {})", now.failed, now.requests))
 }
 
 /// Returns the reason to stop a drill for an objective. `failed` counts the requests that are bad by its indicator.

@@ -13,7 +13,7 @@ use isthmus_mesh::{
 
 use super::{
     rates::{RequestRate, importer_rate, rate_limited, service_rate},
-    report::{DrillEnd, ErrorIncrease, ImporterReport, OpenConnections, Report, ServiceMove},
+    report::{DrillEnd, ErrorIncrease, ImporterReport, OpenConnections, Proof, Report, ServiceMove},
 };
 use crate::failover::control_planes::UnreachableControl;
 
@@ -26,7 +26,11 @@ struct ServiceTraffic {
     before: BTreeMap<String, f64>,
     /// True if it used the drilled cluster before the drill.
     used_drilled_cluster: bool,
-    /// The time after which it no longer did.
+    /// True if only the drilled cluster has it, and only its own clients can call it. They would be lost with it.
+    is_private: bool,
+    /// True if other clusters have served its requests since it moved.
+    is_served_elsewhere: bool,
+    /// The time after which it no longer used the drilled cluster.
     moved_after: Option<Duration>,
     current: BTreeMap<String, f64>,
     /// The connections to the drilled cluster at the last query.
@@ -38,6 +42,16 @@ struct ServiceTraffic {
 }
 
 impl ServiceTraffic {
+    fn proof(&self) -> Proof {
+        let has_traffic = self.requests > 0.0 || self.open.is_some_and(|count| count.open > count.to_pods);
+        match self.moved_after {
+            Some(_) if self.is_served_elsewhere => Proof::Served,
+            None if self.is_private => Proof::Private,
+            None if has_traffic => Proof::Stayed,
+            _ => Proof::NoTraffic,
+        }
+    }
+
     /// Returns true if the error rate rose, by the same test as control uses to stop a drill.
     fn has_error_increase(&self) -> bool {
         let total = RequestRate { requests: self.requests, failed: self.failed };
@@ -94,7 +108,13 @@ impl DrillMonitor {
             last_poll: Duration::ZERO,
             unreachable: BTreeMap::new(),
         };
-        for row in responses.iter().flat_map(|(_, rows)| rows) {
+        let rows = || responses.iter().flat_map(|(_, rows)| rows);
+        let is_shared = |row: &&FailoverRow| {
+            let has_drilled = row.clusters.iter().any(|one| one.cluster == cluster.as_str());
+            has_drilled && (row.importer != cluster.as_str() || row.clusters.len() + row.excluded.len() > 1)
+        };
+        let shared: BTreeSet<_> = rows().filter(is_shared).map(|row| row.service.as_str()).collect();
+        for row in rows() {
             let importer = monitor.importers.entry(row.importer.clone()).or_default();
             let before = traffic_split(row);
             let used_drilled_cluster = before.contains_key(cluster.as_str());
@@ -103,6 +123,7 @@ impl DrillMonitor {
                 current: before.clone(),
                 before,
                 used_drilled_cluster,
+                is_private: !shared.contains(row.service.as_str()),
                 rate_before,
                 ..ServiceTraffic::default()
             };
@@ -147,7 +168,11 @@ impl DrillMonitor {
             let open = row.open_connections.iter().find(|(cluster, _)| cluster.as_str() == self.cluster);
             service.open = open.map(|(_, count)| *count);
             match (service.used_drilled_cluster, service.current.contains_key(&self.cluster)) {
-                (true, false) => drop(service.moved_after.get_or_insert(elapsed)),
+                (true, false) => {
+                    service.moved_after.get_or_insert(elapsed);
+                    let serves = |one: &TierClusterRow| one.cluster != self.cluster && one.requests_per_second > 0.0;
+                    service.is_served_elsewhere |= row.clusters.iter().any(serves);
+                }
                 // It returned, because no other cluster could serve it.
                 (true, true) => service.moved_after = None,
                 _ => {}
@@ -198,6 +223,7 @@ impl DrillMonitor {
             error_increases,
             unreachable: self.unreachable,
             open_connections,
+            problems: vec![],
         }
     }
 
@@ -238,6 +264,7 @@ impl ImporterTraffic {
             before: service.before.clone(),
             during: service.current.clone(),
             moved_after_seconds: service.moved_after.map(|after| after.as_secs_f64()),
+            proof: service.proof(),
         });
         ImporterReport {
             importer,
@@ -334,6 +361,37 @@ pub mod tests {
         let report = refused.into_report("us", Duration::from_secs(3), DrillEnd::Completed);
         assert_eq!((report.error_increases.len(), report.error_increases[0].service.as_str()), (1, "shop/only"));
         assert!(report.importers[0].failed >= 16.0, "refused requests are counted");
+    }
+
+    /// Returns why a drill of eu fails, in which one service of an importer goes from one row to another.
+    fn failure(importer: &str, before: &[(&str, f64)], during: &[(&str, f64)], has_requests: bool) -> Option<String> {
+        let responses = |split: &[(&str, f64)]| {
+            let mut clusters: Vec<_> = split.iter().map(|(name, part)| sample_cluster(name, *part)).collect();
+            clusters.iter_mut().filter(|_| !has_requests).for_each(|cluster| cluster.requests_per_second = 0.0);
+            let row = FailoverRow { excluded: BTreeMap::new(), ..sample_row("shop/db", importer, clusters) };
+            vec![(importer.to_owned(), vec![row])]
+        };
+        let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(before));
+        monitor.update(Duration::from_secs(1), &responses(during), vec![]);
+        monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure()
+    }
+
+    #[test]
+    fn a_drill_passes_only_if_other_clusters_have_served_requests_and_none_had_to_stay() {
+        let at_home = [("eu", 1.0), ("us", 0.0)];
+        let abroad = [("eu", 0.0), ("us", 1.0)];
+        let only = [("eu", 1.0)];
+        assert_eq!(failure("us", &at_home, &abroad, true), None);
+        for (importer, before, during, has_requests, expected) in [
+            ("us", &at_home[..], &abroad[..], false, "has proved nothing"),
+            ("us", &abroad, &abroad, true, "has proved nothing"),
+            ("eu", &only, &only, true, "has proved nothing"),
+            ("us", &only, &only, true, "could not leave eu: shop/db"),
+            ("eu", &at_home, &at_home, true, "could not leave eu: shop/db"),
+        ] {
+            let failure = failure(importer, before, during, has_requests).unwrap();
+            assert!(failure.contains(expected), "{failure}");
+        }
     }
 
     #[test]

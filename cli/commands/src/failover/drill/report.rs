@@ -1,7 +1,8 @@
 //! The report of a drill, as `-o json` prints it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use isthmus_dashboard::api::overview::Problem;
 use isthmus_mesh::failover::connections::OpenCount;
 use serde::Serialize;
 
@@ -63,6 +64,8 @@ pub struct Report {
     pub unreachable: BTreeMap<String, String>,
     /// The connections to the drilled cluster that were open at the end.
     pub open_connections: Vec<OpenConnections>,
+    /// The problems of `isthmus status` that began during the drill, and lasted to its end.
+    pub problems: Vec<Problem>,
 }
 
 /// The open connections from one cluster to a service in the drilled cluster.
@@ -135,6 +138,22 @@ pub struct ServiceMove {
     /// The time until it no longer used the drilled cluster. `None` if it did until the end.
     #[serde(rename = "after_seconds")]
     pub moved_after_seconds: Option<f64>,
+    /// What the drill has shown about it.
+    pub proof: Proof,
+}
+
+/// What a drill has shown about the clients of a service in one cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Proof {
+    /// Other clusters have served them.
+    Served,
+    /// Their traffic could not leave the drilled cluster.
+    Stayed,
+    /// They sent nothing.
+    NoTraffic,
+    /// They are in the drilled cluster, and no other cluster has or calls the service.
+    Private,
 }
 
 impl ErrorIncrease {
@@ -146,8 +165,48 @@ impl ErrorIncrease {
 }
 
 impl Report {
+    /// Returns why the drill has not passed.
+    pub fn failure(&self) -> Option<String> {
+        let Self { cluster, seconds, .. } = self;
+        let stayed = self.services_with(Proof::Stayed);
+        Some(if let Some(reason) = self.abort_reason() {
+            format!("the drill of {cluster} was stopped after {seconds} s {reason}")
+        } else if let Some(increases) = self.describe_error_increases() {
+            format!("more requests failed during the drill of {cluster} than before: {increases}")
+        } else if !stayed.is_empty() {
+            format!(
+                "some traffic could not leave {cluster}: {}; it would be lost with that cluster, and `isthmus failover \
+                 simulate --down {cluster}` says why",
+                Vec::from_iter(stayed).join(", ")
+            )
+        } else if self.has_left_connections() {
+            format!(
+                "connections to {cluster} stayed open, so the drill has not tested their clients; run it for 30s or longer \
+                 with --close-connections"
+            )
+        } else if self.services_with(Proof::Served).is_empty() {
+            format!(
+                "the drill has proved nothing, because no requests moved from {cluster} to another cluster; run it while \
+                 clients call the services of {cluster}"
+            )
+        } else {
+            return None;
+        })
+    }
+
+    /// Returns the services that used the drilled cluster, and had no traffic from any cluster.
+    pub fn untested_services(&self) -> Vec<&str> {
+        let tested = &self.services_with(Proof::Served) | &self.services_with(Proof::Stayed);
+        self.services_with(Proof::NoTraffic).difference(&tested).copied().collect()
+    }
+
+    fn services_with(&self, proof: Proof) -> BTreeSet<&str> {
+        let all = self.importers.iter().flat_map(|importer| &importer.services);
+        all.filter(|service| service.proof == proof).map(|service| service.service.as_str()).collect()
+    }
+
     /// Returns true if the drill has run to its end, and connections have stayed that could have moved.
-    pub fn has_left_connections(&self) -> bool {
+    fn has_left_connections(&self) -> bool {
         self.end == DrillEnd::Completed
             && self.open_connections.iter().any(|left| left.service_moved && left.count.open > left.count.to_pods)
     }

@@ -8,9 +8,9 @@ use isthmus_output::table;
 
 use super::{
     monitor::{DrillMonitor, Progress},
-    report::{DrillEnd, ErrorIncrease, ImporterReport, Report},
+    report::{DrillEnd, ErrorIncrease, ImporterReport, Proof, Report},
 };
-use crate::failover::status::format_split;
+use crate::{dashboard::headline::render_problems, failover::status::format_split};
 
 /// Describes a drill that was just started.
 pub fn started(request: &StartRequest, origin_cluster: &str, started: &Started, expires_at: &str) -> String {
@@ -75,6 +75,11 @@ pub fn report(report: &Report) -> String {
     for increase in &report.error_increases {
         text.push_str(&format!("! more requests failed than before: {}\n", increase.describe()));
     }
+    let untested = report.untested_services();
+    if !untested.is_empty() {
+        text.push_str(&format!("! no traffic to prove anything with: {}\n", untested.join(", ")));
+    }
+    text.push_str(&render_problems(&report.problems));
     if report.importers.iter().any(|importer| importer.rate_limited >= 1.0) {
         text.push_str("! rate limits sent some requests to other clusters; DURING is the split before limits\n");
     }
@@ -95,13 +100,23 @@ fn service_table(report: &Report) -> String {
                 format_split(&service.before),
                 format_split(&service.during),
                 moved_after.map_or_else(|| "did not move".into(), |seconds| format!("{seconds:.1} s")),
+                match service.proof {
+                    Proof::Served => "served elsewhere",
+                    Proof::Stayed => "! could not leave",
+                    Proof::NoTraffic => "no traffic",
+                    Proof::Private => "only used there",
+                }
+                .into(),
             ]
         })
     });
     match report.importers.iter().all(|importer| importer.total_services == 0) {
         true => format!("! {} got no requests before the drill, so the drill shows nothing\n", report.cluster),
         false => {
-            format!("\n{}\n", table::render_rows(&["SERVICE", "IMPORTER", "BEFORE", "DURING", "MOVED AFTER"], rows))
+            format!(
+                "\n{}\n",
+                table::render_rows(&["SERVICE", "IMPORTER", "BEFORE", "DURING", "MOVED AFTER", "RESULT"], rows)
+            )
         }
     }
 }
@@ -134,8 +149,8 @@ mod tests {
         let cells = |line: usize| text.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(cells(1), "drill of eu, 1.4 s: STOPPED because of us: 10 % fail");
         assert_eq!(cells(3), "us 1/2 0.4 s 28 0.0 % 1 (4.3 %) 12 4 ms");
-        assert_eq!(cells(6), "shop/cart us eu 100 % us 100 % 0.4 s");
-        assert_eq!(cells(7), "shop/only us eu 100 % eu 100 % did not move");
+        assert_eq!(cells(6), "shop/cart us eu 100 % us 100 % 0.4 s served elsewhere");
+        assert_eq!(cells(7), "shop/only us eu 100 % eu 100 % did not move ! could not leave");
         assert!(cells(8).starts_with("! rate limits sent some requests to other clusters"), "{text}");
         assert_eq!(cells(9), "! control of ap did not answer every query: refused");
         let mut failing = sample_monitor();

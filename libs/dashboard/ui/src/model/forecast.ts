@@ -33,6 +33,9 @@ const CONDITIONS: Partial<Record<ProblemKind, string>> = {
   hanging: "does not answer in time",
   overloaded: "is overloaded",
   errors: "answers with errors",
+  denied: "denies a caller",
+  rejected: "rejects a caller",
+  spillRefused: "refuses spilled requests",
   slow: "is slow",
 };
 

@@ -1,0 +1,110 @@
+//! Words the incidents that clusters find in the requests of their clients.
+
+use std::cmp::Reverse;
+
+use super::symptom::Symptom;
+use crate::{
+    api::overview::ProblemKind,
+    state::State,
+    summary::{Incident, IncidentKind, OTHER},
+    words::percent,
+};
+
+pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
+    let is_member = |cluster: &str| state.names().any(|name| name.as_str() == cluster);
+    let mut symptoms = vec![];
+    for (from, incident) in state.incidents() {
+        let Some(symptom) = symptom(from.as_str(), incident) else { continue };
+        // The cluster has waited for the incident to last.
+        let symptom = symptom.service(&incident.service).seen_from(from.as_str()).after_ms(0);
+        match incident.cluster.as_str() {
+            "" => symptoms.push(symptom),
+            cluster if is_member(cluster) => symptoms.push(symptom.cluster(cluster)),
+            _ => {}
+        }
+    }
+    // The first symptom of a subject gives its level.
+    symptoms.sort_by_key(|symptom| Reverse(symptom.level));
+    symptoms
+}
+
+fn symptom(from: &str, incident: &Incident) -> Option<Symptom> {
+    let Incident { service, cluster, .. } = incident;
+    let caller = if incident.caller == OTHER { "some callers" } else { &incident.caller };
+    let part = percent(incident.ratio());
+    Some(match incident.kind() {
+        IncidentKind::Unknown => return None,
+        IncidentKind::RuledOut => {
+            let text = format!("clients in {from} still use {service} in {cluster}, which its constraints rule out");
+            let remedy = format!(
+                "a proxy in {from} does not enforce the constraints: `isthmus proxy-status` lists those that are stale or of \
+                 an older release; restart their pods"
+            );
+            Symptom::new(ProblemKind::ResidencyBroken, text).remedy(remedy)
+        }
+        IncidentKind::Refused => {
+            let text = format!("no cluster takes {part} of the requests of {caller} to {service}");
+            Symptom::new(ProblemKind::RequestsFail, text).remedy("`isthmus failover status` says why for each cluster")
+        }
+        IncidentKind::Failing => {
+            let text = format!("{part} of the requests of {caller} to {service} fail");
+            Symptom::new(ProblemKind::RequestsFail, text).remedy("`isthmus trace` shows at which hop they fail")
+        }
+        IncidentKind::Denied | IncidentKind::Rejected => rejection(incident, caller),
+        IncidentKind::SentBack => {
+            let text = format!(
+                "requests of {caller} to {service} cannot spill to {cluster}, which denies or rejects them; they stay where \
+                 they were"
+            );
+            let remedy = format!("compare the policies and the release of {service} in {cluster} with those in {from}");
+            Symptom::new(ProblemKind::SpillRefused, text).remedy(remedy)
+        }
+        IncidentKind::Reset => reset(incident),
+    })
+}
+
+fn rejection(incident: &Incident, caller: &str) -> Symptom {
+    let Incident { service, cluster, accepted_by, .. } = incident;
+    let (kind, verb, how, remedy) = if incident.kind() == IncidentKind::Denied {
+        let remedy = format!(
+            "`isthmus trace` names the policy; each cluster has its own trust domain, so a policy in {cluster} must name the \
+             principal of the caller's cluster"
+        );
+        (ProblemKind::Denied, "denies", "", remedy)
+    } else {
+        let remedy = format!("look at the log, the release and the configuration of {service} in {cluster}");
+        (ProblemKind::Rejected, "rejects", " with 4xx", remedy)
+    };
+    let fact = format!("{cluster} {verb} {} of the requests of {caller} to {service}{how}", percent(incident.ratio()));
+    if !incident.is_new_rejection() {
+        // Nothing shows that the caller should be served.
+        return Symptom::new(kind, fact).remedy(format!("if that is not intended: {remedy}")).notice();
+    }
+    let accepted = percent(incident.accepted_ratio.clamp(0.0, 1.0));
+    let who = if accepted_by == cluster { "it" } else { accepted_by };
+    let mut symptom = Symptom::new(kind, format!("{fact}; {who} accepted {accepted} before"));
+    symptom.headline = Some(format!("{cluster} {verb} requests to {service}."));
+    symptom.remedy(remedy)
+}
+
+fn reset(incident: &Incident) -> Symptom {
+    let Incident { service, reason, count, .. } = incident;
+    let cause = match reason.as_str() {
+        "policy" => "a changed policy denies that",
+        "not_ready" => "a proxy did not know its policies",
+        "plaintext" | "without_tls" => "the server now requires TLS",
+        "untrusted" => "a certificate is no longer trusted",
+        "not_active" => "the cluster is not the active cluster",
+        "not_offered" => "the service is no longer exported to the client",
+        "ruled_out" => "the failover policy rules the cluster out",
+        "moved" => "the traffic has moved",
+        "lost" => "the way to another cluster was lost",
+        _ => "of a reason that this release does not know",
+    };
+    let noun = if *count == 1 { "connection" } else { "connections" };
+    let text = format!("the mesh has reset {count} open {noun} to {service}, because {cause}");
+    let symptom = Symptom::new(ProblemKind::ConnectionsReset, text)
+        .remedy("the clients have to connect again; check those that do not by themselves");
+    // The other resets follow from what an operator has asked for.
+    if matches!(reason.as_str(), "lost" | "not_ready") { symptom } else { symptom.notice() }
+}
