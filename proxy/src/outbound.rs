@@ -190,6 +190,7 @@ async fn serve_routed(
         translation.refuse_if_invalid(&mut response, &mut record);
     }
     route.change_response(&mut response, &mut record);
+    route.count_own_answer(&response);
     if let Some(filters) = filters {
         Box::pin(filters.on_response(&mut response, is_local, &mut record, measurement.began)).await;
     }

@@ -48,10 +48,7 @@ mod workloads;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
 };
 
 use isthmus_mesh::{
@@ -94,6 +91,7 @@ pub(crate) use self::{
 };
 use crate::{
     telemetry::DestinationService,
+    upstream::unsent::Unsent,
     upstream::{
         cluster::UpstreamCluster,
         endpoint_stats::{EndpointStats, RemoteEndpoints},
@@ -127,8 +125,7 @@ pub(crate) struct ServiceState {
     destination_services: [Arc<DestinationService>; 2],
     /// One for each cluster in its priorities.
     pub(crate) upstream_clusters: Vec<Arc<UpstreamCluster>>,
-    /// Requests since the last load report that no cluster could take.
-    pub(crate) refused: Arc<AtomicU64>,
+    pub(crate) unsent: Arc<Unsent>,
     /// `None`: control has not decided yet.
     pub(crate) decision: Option<FailoverDecision>,
     all_endpoints: ServicePriorities,
@@ -181,7 +178,7 @@ impl ServiceState {
 
     /// Counts a request that no cluster could take.
     pub(crate) fn record_refusal(&self) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
+        self.unsent.record_refusal();
     }
 
     /// Returns the scope of a request. Requests for a global service may always use remote clusters.

@@ -32,3 +32,4 @@ pub(crate) mod pool;
 pub(crate) mod preface;
 pub(crate) mod proxy_address;
 pub(crate) mod tls_transport;
+pub(crate) mod unsent;

@@ -160,7 +160,7 @@ fn troubles(state: &State) -> BTreeMap<String, Trouble> {
             trouble.note = format!("{} of its requests fail", percent(ratio));
         } else if let Some(incident) = rejecting.get(name).filter(|_| trouble.route != RouteState::Nowhere) {
             trouble.state = ServiceState::Degraded;
-            trouble.note = format!("{} denies or rejects requests of {}", incident.cluster, incident.caller);
+            trouble.note = format!("{} denies or rejects requests of {}", incident.place(), incident.caller);
         } else if let Some(finding) = declining.get(name).filter(|_| trouble.state > ServiceState::FailedOver) {
             // Other pods take the requests, so hardly any fail.
             trouble.state = ServiceState::Degraded;

@@ -141,7 +141,8 @@ impl<'a> Admitted<'a> {
         let wait = Upload::wait_until_answer(self.upload.as_ref(), answered_at.saturating_sub(ticket.began()));
         let mut admission = shared.lock();
         admission.answered(&ticket, ending, wait, answered_at);
-        let is_rejected = rejects(response);
+        // A standby that sends every caller to its login page is of no more use than one that answers 401.
+        let is_rejected = rejects(response) || matches!(response.status.as_u16(), 301..=303 | 307 | 308);
         if ending != Ending::Success || is_rejected || !may_fail_later(response) {
             if ending == Ending::Success {
                 admission.note_rejection(&ticket, is_rejected, answered_at);
@@ -151,8 +152,12 @@ impl<'a> Admitted<'a> {
         }
         let mut open = admission.begin_body(&ticket, wait, answered_at);
         let shared = Arc::clone(shared);
+        let upload = self.upload.take();
         OnEnd::new(answered_at, move |event, is_rejected| {
             let now = now();
+            if upload.as_ref().is_some_and(|upload| upload.is_complete()) {
+                open.note_complete_request();
+            }
             let mut admission = shared.lock();
             if matches!(event, BodyEvent::Ended { ending: Ending::Success, .. } | BodyEvent::Abandoned { .. }) {
                 admission.note_rejection(open.ticket(), is_rejected, now);

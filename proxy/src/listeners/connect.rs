@@ -164,7 +164,10 @@ async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: Tunne
     record.details.upstream = Some(Upstream::new(&server, String::new()));
     worker.telemetry.borrow_mut().record_opened(&mut record);
     let timer = idle_timer(&worker, &record);
-    if !copy_until_idle(&mut tunnel, &mut server, timer, |received, sent| record.add_bytes(received, sent)).await {
+    if !copy_until_idle(&mut tunnel, &mut server, timer, |received, sent| record.add_bytes(received, sent))
+        .await
+        .is_complete()
+    {
         record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
     }
     record.duration = began.elapsed();

@@ -133,6 +133,7 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
             let timer = idle_timer(worker, &record);
             if !copy_until_idle(&mut client, &mut server, timer, |received, sent| record.add_bytes(received, sent))
                 .await
+                .is_complete()
             {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
             }
@@ -177,7 +178,10 @@ async fn pass_to_workload(
             record.mutual_tls = peer.identity().is_some();
             record.details.upstream.clone_from(&peer.upstream);
             let set_labels = |record: &mut Record| record.destination = peer.labels();
-            if !copy_and_record(worker, &mut record, &peer, set_labels, |_| (), &mut client, &mut server).await {
+            if !copy_and_record(worker, &mut record, &peer, set_labels, |_| (), &mut client, &mut server)
+                .await
+                .is_complete()
+            {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
             }
         }

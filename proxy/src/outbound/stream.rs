@@ -3,11 +3,12 @@
 
 mod abandoned;
 
-use std::{future::poll_fn, net::SocketAddr, rc::Rc, sync::Arc, task::Poll, time::Instant};
+use std::{cell::Cell, future::poll_fn, net::SocketAddr, rc::Rc, sync::Arc, task::Poll, time::Instant};
 
 use futures_util::future::OptionFuture;
 use isthmus_http::{Rewind, Transport};
 use isthmus_mesh::{
+    ending::Ending,
     model::{StreamRoute, port_protocol},
     name::HostScope,
     request::{
@@ -21,7 +22,12 @@ use tokio::io::AsyncWriteExt;
 use super::guarded;
 use crate::{
     clock::now,
-    protocol::{copy::copy_and_record, detect, headers::source, response::unknown_peer},
+    protocol::{
+        copy::{End, copy_and_record},
+        detect,
+        headers::source,
+        response::unknown_peer,
+    },
     routing::{
         forward::{
             HopRecorder, Target,
@@ -153,7 +159,7 @@ impl ServiceConnection {
             client.reset();
             return self.record_failure(worker);
         };
-        let OpenedStream { mut stream, peer, upstream, guard, open, was_held, .. } = opened;
+        let OpenedStream { mut stream, peer, upstream, guard, open, cluster, was_held, .. } = opened;
         let client = &mut Rewind::new(client);
         if was_held && Box::pin(abandoned::has_left(client)).await {
             client.reset();
@@ -165,7 +171,11 @@ impl ServiceConnection {
         record.upstream = upstream;
         record.details.upstream.clone_from(&peer.upstream);
         let set_labels = |record: &mut Record| record.destination = peer.labels();
-        let on_bytes = |is_from_client| open.iter().for_each(|open| open.touch(is_from_client));
+        let has_answered = Cell::new(false);
+        let on_bytes = |is_from_client: bool| {
+            has_answered.set(has_answered.get() || !is_from_client);
+            open.iter().for_each(|open| open.touch(is_from_client));
+        };
         let closed =
             poll_fn(|context| open.as_ref().map_or(Poll::Pending, |open| open.poll_closed(Waiter::Owner, context)));
         tokio::select! {
@@ -184,8 +194,12 @@ impl ServiceConnection {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
                 record.details.failure = Some(reason.details().into());
             }
-            is_complete = copy_and_record(worker, &mut record, &peer, set_labels, on_bytes, client, &mut stream) => {
-                record.flag = (!is_complete).then_some(ResponseFlag::UpstreamConnectionTermination);
+            end = copy_and_record(worker, &mut record, &peer, set_labels, on_bytes, client, &mut stream) => {
+                record.flag = (!end.is_complete()).then_some(ResponseFlag::UpstreamConnectionTermination);
+                // A reset after the first answer may be the way in which this protocol ends.
+                if let Some(cluster) = cluster.filter(|_| end == End::BrokenByServer && !has_answered.get()) {
+                    cluster.record_late_failure(worker.number, Ending::Error);
+                }
             }
         }
         drop(guard);
@@ -280,7 +294,7 @@ where
     // dropped.
     let local = state.upstream_clusters.iter().find(|upstream| upstream.cluster == worker.shared.config.common.cluster);
     let mut call = Call::connection(worker.number);
-    call.cluster = local.map(Arc::as_ref);
+    call.cluster = local;
     call.set_failed(opened.is_err());
     call.is_denied = opened.as_ref().is_ok_and(|opened| opened.peer.has_denied);
     drop(call);
@@ -293,6 +307,7 @@ where
         .and_then(OpenedStream::unless_denied)
         .map(|opened| OpenedStream {
             open: Some(worker.connections.register_routed(placement, Arc::clone(&opened.stats))),
+            cluster: local.cloned(),
             ..opened
         })
         .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));

@@ -31,13 +31,29 @@ use crate::{
 /// Time in which the last bytes of a side that takes no more are still passed on. They often say why it has closed.
 const LAST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Copies both ways until both sides have closed, and returns true, or until one fails. As bytes pass, `on_progress`
-/// gets their number: from the client, and to it.
+/// How a connection has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// Both sides have closed.
+    Complete,
+    /// The server has failed while the client was open.
+    BrokenByServer,
+    Broken,
+}
+
+impl End {
+    pub(crate) fn is_complete(self) -> bool {
+        self == Self::Complete
+    }
+}
+
+/// Copies both ways until both sides have closed, or until one fails. As bytes pass, `on_progress` gets their number: from
+/// the client, and to it.
 async fn copy_counted(
     client: &mut impl Transport,
     server: &mut impl Transport,
     on_progress: impl FnMut(u64, u64),
-) -> bool {
+) -> End {
     let on_progress = RefCell::new(on_progress);
     let client = Side::new(client);
     let server = Side::new(server);
@@ -47,14 +63,16 @@ async fn copy_counted(
         Either::Left((first, other)) => (first, Either::Left(other)),
         Either::Right((first, other)) => (first, Either::Right(other)),
     };
-    match first {
-        Ok(()) => other.await.is_ok(),
-        Err(Failure::Read) => false,
+    let is_upload = matches!(other, Either::Left(_));
+    let is_by_server = match first {
+        Ok(()) => return if other.await.is_ok() { End::Complete } else { End::Broken },
+        Err(Failure::Read) => !is_upload,
         Err(Failure::Write) => {
             let _ = tokio::time::timeout(LAST_BYTES_TIMEOUT, other).await;
-            false
+            is_upload
         }
-    }
+    };
+    if is_by_server { End::BrokenByServer } else { End::Broken }
 }
 
 /// Returns the idle timer of a connection, if an EnvoyFilter gives it one.
@@ -77,13 +95,13 @@ pub(crate) async fn copy_until_idle(
     server: &mut impl Transport,
     timer: Option<Box<IdleTimer>>,
     mut on_progress: impl FnMut(u64, u64),
-) -> bool {
+) -> End {
     let mut copying = pin!(copy_counted(client, server, |received, sent| {
         timer.iter().for_each(|timer| timer.touch());
         on_progress(received, sent);
     }));
     poll_fn(|context| match (copying.as_mut().poll(context), &timer) {
-        (Poll::Pending, Some(timer)) => timer.poll_expired(context).map(|()| false),
+        (Poll::Pending, Some(timer)) => timer.poll_expired(context).map(|()| End::Broken),
         (polled, _) => polled,
     })
     .await
@@ -92,7 +110,6 @@ pub(crate) async fn copy_until_idle(
 /// Copies both ways and records that the connection was opened. That happens once the peer has sent its metadata, or at
 /// the end at the latest, so that a connection is counted as opened and closed under the same labels. `set_labels` puts
 /// the peer's labels into the record. `on_bytes` learns of passing bytes, and whether they are the client's.
-/// Returns true if both sides closed without an error.
 pub(crate) async fn copy_and_record<A, B>(
     worker: &Worker,
     record: &mut Record,
@@ -101,7 +118,7 @@ pub(crate) async fn copy_and_record<A, B>(
     on_bytes: impl Fn(bool),
     client: &mut A,
     server: &mut B,
-) -> bool
+) -> End
 where
     A: Transport,
     B: Transport,
@@ -118,9 +135,9 @@ where
         open_once(record, peer.is_known());
         record.add_bytes(received, sent);
     };
-    let is_complete = copy_until_idle(client, server, timer, on_progress).await;
+    let end = copy_until_idle(client, server, timer, on_progress).await;
     open_once(record, true);
-    is_complete
+    end
 }
 
 /// Why one direction has ended early.
@@ -270,7 +287,7 @@ mod tests {
             server.shutdown().await.unwrap();
             assert_eq!(tokio::io::copy(&mut server, &mut tokio::io::sink()).await.unwrap(), sent as u64);
         };
-        assert!(tokio::join!(copying, talking).0);
+        assert!(tokio::join!(copying, talking).0.is_complete());
         assert_eq!(budget.used(), 0);
     }
 
@@ -284,7 +301,7 @@ mod tests {
         drop(server);
         to_client.readable().await.unwrap();
         to_server.ready(Interest::ERROR).await.unwrap();
-        assert!(!copy_counted(&mut to_client, &mut to_server, |_, _| {}).await);
+        assert!(!copy_counted(&mut to_client, &mut to_server, |_, _| {}).await.is_complete());
         drop(to_client);
         let mut received = vec![];
         assert_eq!(client.read_to_end(&mut received).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);

@@ -6,9 +6,9 @@ mod mirror;
 mod own_request;
 mod request_info;
 
-use std::{borrow::Cow, net::IpAddr, pin::Pin, rc::Rc, time::Duration};
+use std::{borrow::Cow, cell::Cell, net::IpAddr, pin::Pin, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_http::{Body, Request, RequestHead};
+use isthmus_http::{Body, Request, RequestHead, Response};
 use isthmus_mesh::{
     model::{Actions, HeaderChanges, Retries, WeightedDestination, filter::Direction},
     name::HostScope,
@@ -28,6 +28,7 @@ use crate::{
     protocol::{
         body::{deadline::Timer, replay::may_be_long, upload::Upload},
         headers::{HeadText, source},
+        response::{ending_of, rejects},
     },
     routing::forward::{self, HopRecorder, Outcome, Target},
     telemetry::Record,
@@ -75,6 +76,8 @@ pub(crate) struct SelectedRoute<'a> {
     to: Option<&'a WeightedDestination>,
     destination: Result<Destination<'a>, Unroutable>,
     cors: cors::Decision,
+    /// True once the request has been forwarded, which counts it.
+    is_forwarded: Cell<bool>,
 }
 
 impl<'a> SelectedRoute<'a> {
@@ -118,7 +121,7 @@ impl<'a> SelectedRoute<'a> {
         };
         let name = || Some(matched.map_or("default".into(), |(matched, _)| matched.name()));
         log_route("request", name, &destination);
-        Self { worker, routing, called, matched, to, destination, cors }
+        Self { worker, routing, called, matched, to, destination, cors, is_forwarded: Cell::new(false) }
     }
 
     /// Returns the host whose policies the request has to pass before it is served.
@@ -160,6 +163,7 @@ impl<'a> SelectedRoute<'a> {
             (Some(answer), _) => answer,
             (None, Err((flag, detail))) => Outcome::failed(*flag, detail.clone()),
             (None, Ok(destination)) => {
+                self.is_forwarded.set(true);
                 let timeout = self.timeout(&mut request);
                 self.change_request(&mut request, record);
                 let retries = self.matched.map_or(&DEFAULT_RETRIES, |(matched, _)| &matched.route.retries);
@@ -186,6 +190,18 @@ impl<'a> SelectedRoute<'a> {
         // An outcome has one flag, so an injected delay shows only if nothing else has set it.
         outcome.flag = outcome.flag.or(delay.map(|_| ResponseFlag::DelayInjected));
         outcome
+    }
+
+    /// Counts the response for its service if the proxy has made it without asking any cluster.
+    pub(crate) fn count_own_answer(&self, response: &Response) {
+        if self.is_forwarded.get() {
+            return;
+        }
+        // At an ingress no service was called, and the one that the route names may lack the subset or the port.
+        let of_route = || self.worker.shared.snapshot.load().routable(&self.to?.service);
+        if let Some(state) = self.called.map(|called| Arc::clone(called.state)).or_else(of_route) {
+            state.unsent.record_answer(ending_of(response), rejects(response));
+        }
     }
 
     /// Returns the timeout of a request. An ingress has removed the header of its client, so only its filters change it.

@@ -76,7 +76,7 @@ impl Context {
             experience: Arc::clone(&retained.experience),
             destination_services: retained.destination_services.clone(),
             upstream_clusters: retained.upstream_clusters.all(),
-            refused: Arc::clone(&retained.refused),
+            unsent: Arc::clone(&retained.unsent),
             decision: failover.map(|failover| FailoverDecision {
                 when_nothing_healthy: failover.when_nothing_healthy,
                 is_ordered: failover.tiers.first().is_some_and(|tier| !is_by_distance(&tier.name)),

@@ -20,6 +20,7 @@ use super::{Addressing, priorities::PolicyState};
 use crate::{
     clock::now,
     telemetry::DestinationService,
+    upstream::unsent::Unsent,
     upstream::{
         cluster::UpstreamClusters,
         endpoint_stats::{EndpointStats, RemoteEndpoints},
@@ -85,14 +86,14 @@ pub(super) struct Retained {
     pub(super) experience: Arc<Mutex<Experience>>,
     pub(super) destination_services: [Arc<DestinationService>; 2],
     pub(super) upstream_clusters: UpstreamClusters,
-    pub(super) refused: Arc<AtomicU64>,
+    pub(super) unsent: Arc<Unsent>,
     pub(super) routes: Arc<RouteTable>,
     pub(super) policy_state: PolicyState,
 }
 
 impl Retained {
     fn new(service: &ServiceName) -> Self {
-        let (endpoint_stats, remote_endpoints, upstream_clusters, refused, routes, policy_state) = Default::default();
+        let (endpoint_stats, remote_endpoints, upstream_clusters, unsent, routes, policy_state) = Default::default();
         let experience = Arc::new(Mutex::new(Experience::new(now())));
         let destination_services = [HostScope::ClusterSet, HostScope::Cluster]
             .map(|scope| Arc::new(DestinationService::service(service, scope)));
@@ -102,7 +103,7 @@ impl Retained {
             experience,
             destination_services,
             upstream_clusters,
-            refused,
+            unsent,
             routes,
             policy_state,
         }

@@ -145,7 +145,7 @@ impl Snapshot {
             experience: Arc::clone(&whole.experience),
             destination_services: own.destination_services.clone(),
             upstream_clusters: whole.upstream_clusters.clone(),
-            refused: Arc::clone(&whole.refused),
+            unsent: Arc::clone(&whole.unsent),
             decision: whole.decision,
             all_endpoints: ServicePriorities { breakers: own.priorities(part.subset)?.breakers.clone(), ..priorities },
             subsets: BTreeMap::new(),

@@ -161,7 +161,7 @@ impl ServiceState {
             experience: Arc::clone(&self.experience),
             destination_services: self.destination_services.clone(),
             upstream_clusters: self.upstream_clusters.clone(),
-            refused: Arc::clone(&self.refused),
+            unsent: Arc::clone(&self.unsent),
             decision: self.decision,
             subsets: BTreeMap::new(),
             remote_only_ports: vec![],

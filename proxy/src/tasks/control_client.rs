@@ -4,12 +4,7 @@ mod fence_reports;
 mod follower;
 mod readiness;
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use isthmus_mesh::{
     model::{CapturedPorts, without_secrets},
@@ -193,10 +188,8 @@ pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Repo
 fn service_load_reports(shared: &Shared, metrics: &Metrics) -> Vec<ServiceLoadReport> {
     let mut reports = vec![];
     for state in shared.snapshot.load_full().called_services() {
-        let refused = state.refused.swap(0, Ordering::Relaxed);
-        if refused > 0 {
-            let service = state.service.name.to_string();
-            reports.push(ServiceLoadReport { service, refused, ..ServiceLoadReport::default() });
+        if let Some(unsent) = state.unsent.take() {
+            reports.push(ServiceLoadReport { service: state.service.name.to_string(), ..unsent });
         }
         for upstream_cluster in &state.upstream_clusters {
             let Some(counts) = upstream_cluster.take_counts() else { continue };

@@ -74,7 +74,7 @@ struct Attempt {
 
 struct Streamed {
     ticket: BodyTicket,
-    at_client: Option<OpenBody>,
+    at_client: OpenBody,
     event: BodyEvent,
 }
 
@@ -298,7 +298,7 @@ impl Trial<'_> {
         }
     }
 
-    fn stream(&mut self, attempt: Box<Attempt>, ticket: BodyTicket, at_client: Option<OpenBody>, body: Body) {
+    fn stream(&mut self, attempt: Box<Attempt>, ticket: BodyTicket, at_client: OpenBody, body: Body) {
         let request = &self.requests[attempt.sent.request];
         let patience = (request.at + request.route.deadline - attempt.uploaded_at - attempt.found.detour).max(0.0);
         let is_whole = body.end <= patience;
@@ -325,7 +325,7 @@ impl Trial<'_> {
         let random = self.dice.f64();
         self.admissions[attempt.sidecar].observe_body(&mut streamed.ticket, streamed.event, now, random);
         let experience = &mut self.client(attempt.sent.request).experience;
-        let ending = streamed.at_client.as_mut().and_then(|body| experience.observe_body(body, streamed.event, now));
+        let ending = experience.observe_body(&mut streamed.at_client, streamed.event, now);
         let has_failed = ending.is_some_and(Ending::is_failure);
         self.finish(attempt, Some(if has_failed { RequestResult::NoResponse } else { RequestResult::Success }));
     }

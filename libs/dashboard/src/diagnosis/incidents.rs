@@ -64,8 +64,12 @@ fn symptom(from: &str, incident: &Incident) -> Option<Symptom> {
 }
 
 fn rejection(incident: &Incident, caller: &str) -> Symptom {
-    let Incident { service, cluster, accepted_by, .. } = incident;
-    let (kind, verb, how, remedy) = if incident.kind() == IncidentKind::Denied {
+    let Incident { service, accepted_by, .. } = incident;
+    let cluster = incident.place();
+    let (kind, verb, how, remedy) = if incident.cluster.is_empty() {
+        let remedy = "`isthmus explain` shows the routes, rate limits and filters that such a request meets".into();
+        (ProblemKind::Rejected, "rejects", " with 4xx", remedy)
+    } else if incident.kind() == IncidentKind::Denied {
         let remedy = format!(
             "`isthmus trace` names the policy; each cluster has its own trust domain, so a policy in {cluster} must name the \
              principal of the caller's cluster"
@@ -83,7 +87,8 @@ fn rejection(incident: &Incident, caller: &str) -> Symptom {
     let accepted = percent(incident.accepted_ratio.clamp(0.0, 1.0));
     let who = if accepted_by == cluster { "it" } else { accepted_by };
     let mut symptom = Symptom::new(kind, format!("{fact}; {who} accepted {accepted} before"));
-    symptom.headline = Some(format!("{cluster} {verb} requests to {service}."));
+    let subject = if incident.cluster.is_empty() { "A proxy" } else { cluster };
+    symptom.headline = Some(format!("{subject} {verb} requests to {service}."));
     symptom.remedy(remedy)
 }
 

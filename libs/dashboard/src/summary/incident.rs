@@ -62,6 +62,11 @@ impl Incident {
         (self.count as f64 / self.total.max(1) as f64).min(1.0)
     }
 
+    /// Names who has turned the requests down.
+    pub(crate) fn place(&self) -> &str {
+        if self.cluster.is_empty() { "the caller's own proxy" } else { &self.cluster }
+    }
+
     /// Returns true if a caller has lost the use of a service, without a failure.
     pub(crate) fn is_new_rejection(&self) -> bool {
         matches!(self.kind(), IncidentKind::Denied | IncidentKind::Rejected) && !self.accepted_by.is_empty()

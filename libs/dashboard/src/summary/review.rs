@@ -1,7 +1,10 @@
 //! Finds the incidents of the local cluster. An incident is a streak of windows with the same kind of harm. A good window
 //! ends it, and so does some time without harm, because a caller with few requests has empty windows.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use isthmus_mesh::failover::drill::{RequestCounts, has_risen};
 
@@ -98,12 +101,24 @@ impl Review {
             self.extend(key, RequestCounts::default(), now_ms);
         }
         self.review_failures(traffic, now_ms);
+        let served = traffic.flows().filter(|(key, counts)| !key.cluster.is_empty() && counts.total() > 0);
+        let served: BTreeSet<_> = served.map(|(key, _)| (key.service, key.caller)).collect();
         for (key, counts, rejections) in traffic.flows_with_rejections().filter(|(key, ..)| key.service != OTHER) {
             if rejections.sent_back > 0 {
                 let sent_back = RequestCounts { requests: rejections.sent_back, failed: rejections.sent_back };
                 self.extend(Key::new(Topic::SentBack, key), sent_back, now_ms);
             }
-            self.review_rejections(key, counts.total().saturating_sub(counts.failed), rejections, now_ms);
+            // The flow without a cluster has only what the caller's proxy has turned down, such as the excess over a limit.
+            if key.cluster.is_empty() && served.contains(&(key.service, key.caller)) {
+                self.end(|| Key::new(Topic::Rejections, key));
+                continue;
+            }
+            self.review_rejections(
+                key,
+                counts.total().saturating_sub(counts.failed.saturating_add(counts.refused)),
+                rejections,
+                now_ms,
+            );
         }
         self.acceptance.expire(now_ms);
         self.streaks.retain(|key, streak| now_ms.saturating_sub(streak.last_ms) <= key.topic.gap_ms());
@@ -138,7 +153,7 @@ impl Review {
     fn review_rejections(&mut self, flow: FlowKey<'_>, answered: u64, rejections: Rejections, now_ms: u64) {
         let turned_down = rejections.denied.saturating_add(rejections.rejected);
         let window = RequestCounts { requests: answered.max(turned_down), failed: turned_down };
-        if window.requests == 0 || flow.cluster.is_empty() {
+        if window.requests == 0 {
             return;
         }
         let key = || Key::new(Topic::Rejections, flow);
@@ -157,7 +172,9 @@ impl Review {
         } else {
             self.end(key);
         }
-        self.acceptance.learn(flow, window, now_ms);
+        if !flow.cluster.is_empty() {
+            self.acceptance.learn(flow, window, now_ms);
+        }
     }
 
     /// Adds a window to a streak. Returns `None` if there is no room for a new one.

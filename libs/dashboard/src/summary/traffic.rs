@@ -103,7 +103,7 @@ pub struct FlowKey<'a> {
     pub caller: &'a str,
     /// The service that it calls.
     pub service: &'a str,
-    /// The cluster that served it; empty for refused requests.
+    /// The cluster that served it; empty for requests that the caller's proxy has refused or answered.
     pub cluster: &'a str,
 }
 

@@ -106,6 +106,16 @@ fn a_small_caller_that_always_fails_is_named_beside_a_large_one_that_is_served()
 }
 
 #[test]
+fn answers_of_the_callers_own_proxy_are_named_if_nothing_else_is_served() {
+    let mut story = Story::new();
+    assert_eq!(story.windows(3, &[flow(EAST, 50, [0, 0]), flow("", 50, [0, 50])]).headline, HEALTHY);
+    assert_eq!(story.windows(2, &[flow("", 50, [0, 50])]).headline, "A proxy rejects requests to team-0/service-2.");
+    let mut failing = flow("", 50, [0, 0]);
+    failing.1.failed = 50;
+    assert_eq!(kinds(&Story::new().windows(2, &[failing])), [ProblemKind::RequestsFail]);
+}
+
+#[test]
 fn failures_with_a_known_cause_are_one_problem() {
     let mut failing = flow(EAST, 100, [0, 0]);
     failing.1.failed = 100;

@@ -291,9 +291,9 @@ impl Admission {
 
     /// Counts a request as open until the body of its response ends. `wait` is that for its head.
     pub fn begin_body(&mut self, ticket: &Ticket, wait: Wait, now: Duration) -> BodyTicket {
-        let mut body = ticket.route.and_then(|route| OpenBody::new(route, wait, now));
+        let mut body = ticket.route.map(|route| OpenBody::new(route, wait, now));
         let usual = ticket.route.and_then(|route| self.bodies.duration(route)).or(ticket.remarks.body);
-        let is_counted = body.is_some() && ticket.usual.is_some();
+        let is_counted = body.is_some_and(|body| !body.is_duplex()) && ticket.usual.is_some();
         let place = usual.filter(|_| is_counted).and_then(|usual| self.body_queues.enter(usual, now));
         if let Some(body) = &mut body {
             body.has_queued = ticket.is_offer && place.is_some_and(|place| place.has_queued);
@@ -305,7 +305,8 @@ impl Admission {
     pub fn observe_body(&mut self, open: &mut BodyTicket, event: BodyEvent, now: Duration, random: f64) {
         let age = open.body.map(|body| body.age(now)).unwrap_or_default();
         let is_unknown = open.ticket.route.is_some_and(|route| self.bodies.duration(route).is_none());
-        let expected = open.ticket.remarks.body.filter(|_| is_unknown && open.body.is_some());
+        let expected =
+            open.ticket.remarks.body.filter(|_| is_unknown && open.body.is_some_and(|body| !body.is_duplex()));
         let observed = open.body.as_mut().and_then(|body| self.bodies.observe(body, event, now));
         let ending = match event {
             BodyEvent::Flowing => None,
@@ -359,6 +360,11 @@ impl Admission {
 }
 
 impl BodyTicket {
+    /// See [`OpenBody::note_complete_request`].
+    pub fn note_complete_request(&mut self) {
+        self.body.iter_mut().for_each(OpenBody::note_complete_request);
+    }
+
     /// Returns the ticket of its request.
     #[must_use]
     pub fn ticket(&self) -> &Ticket {

@@ -39,20 +39,29 @@ pub struct OpenBody {
     route: RouteClass,
     began: Duration,
     is_flowing: bool,
+    /// True if its caller was still sending when it began, so that the application may be waiting for that caller.
+    is_duplex: bool,
+    /// False if its caller has brought its end about.
+    teaches: bool,
     /// True if it has probably waited behind other requests.
     pub(super) has_queued: bool,
 }
 
 impl OpenBody {
-    /// Begins with the head of a response. `None`: its caller is still sending, so the application may be waiting for that.
+    /// Begins with the head of a response.
     #[must_use]
-    pub fn new(route: RouteClass, wait: Wait, now: Duration) -> Option<Self> {
-        matches!(wait, Wait::AfterRequest(_)).then_some(Self {
-            route,
-            began: now,
-            is_flowing: false,
-            has_queued: false,
-        })
+    pub fn new(route: RouteClass, wait: Wait, now: Duration) -> Self {
+        let is_duplex = matches!(wait, Wait::WhileSending(_));
+        Self { route, began: now, is_flowing: false, is_duplex, teaches: true, has_queued: false }
+    }
+
+    /// Notes that the caller has sent all of its request. A conversation that ends after that went at the caller's pace.
+    pub fn note_complete_request(&mut self) {
+        self.teaches = !self.is_duplex;
+    }
+
+    pub(super) fn is_duplex(&self) -> bool {
+        self.is_duplex
     }
 
     pub(super) fn age(&self, now: Duration) -> Duration {
@@ -76,24 +85,30 @@ impl UsualBodies {
 
     /// Learns from an event. Returns how the request has ended, unless it goes on.
     pub(super) fn observe(&mut self, body: &mut OpenBody, event: BodyEvent, now: Duration) -> Option<Ending> {
-        let OpenBody { route, is_flowing, has_queued, .. } = *body;
+        let OpenBody { route, is_flowing, is_duplex, teaches, has_queued, .. } = *body;
         let age = Wait::AfterRequest(body.age(now));
+        // The length of a conversation says nothing about a queue.
+        let is_timed = !is_flowing && !is_duplex;
         match event {
             BodyEvent::Flowing => {
                 body.is_flowing = true;
-                self.durations.answered(route, age, has_queued, now);
+                if is_timed {
+                    self.durations.answered(route, age, has_queued, now);
+                }
                 None
             }
             BodyEvent::Ended { ending: Ending::Success, silence } => {
-                if !is_flowing {
+                if is_timed {
                     self.durations.answered(route, age, has_queued, now);
                 }
-                self.silences.answered(route, Wait::AfterRequest(silence), has_queued, now);
+                if teaches {
+                    self.silences.answered(route, Wait::AfterRequest(silence), has_queued, now);
+                }
                 Some(Ending::Success)
             }
             BodyEvent::Ended { ending, .. } => Some(ending),
             BodyEvent::Abandoned { silence } => {
-                if !is_flowing {
+                if is_timed {
                     self.durations.abandoned(route, age, false, now);
                 }
                 let is_overdue = self.silences.abandoned(route, Wait::AfterRequest(silence), false, now);
@@ -111,8 +126,29 @@ mod tests {
 
     fn observe(bodies: &mut UsualBodies, path: &str, event: BodyEvent) -> Option<Ending> {
         let route = RouteClass::of(path.as_bytes());
-        let mut body = OpenBody::new(route, Wait::AfterRequest(Duration::ZERO), Duration::ZERO).unwrap();
+        let mut body = OpenBody::new(route, Wait::AfterRequest(Duration::ZERO), Duration::ZERO);
         bodies.observe(&mut body, event, 5 * SECOND)
+    }
+
+    #[test]
+    fn a_silent_conversation_hangs_only_where_the_application_usually_ends_it() {
+        for (is_ended_by_caller, expected) in [(false, Ending::Unanswered), (true, Ending::Success)] {
+            let mut bodies = UsualBodies::default();
+            let route = RouteClass::of(b"/chat");
+            let begin = || OpenBody::new(route, Wait::WhileSending(Duration::ZERO), Duration::ZERO);
+            for _ in 0..40 {
+                let mut body = begin();
+                if is_ended_by_caller {
+                    body.note_complete_request();
+                }
+                bodies.observe(&mut body, BodyEvent::Ended { ending: Ending::Success, silence: SECOND / 10 }, SECOND);
+            }
+            assert_eq!(
+                bodies.observe(&mut begin(), BodyEvent::Abandoned { silence: 2 * SECOND }, SECOND),
+                Some(expected)
+            );
+            assert_eq!(bodies.duration(route), None);
+        }
     }
 
     #[test]

@@ -196,6 +196,9 @@ impl<'a> Attempts<'a> {
                 self.restrictions.begun_in = Some(upstream_cluster.cluster.clone());
             }
             let is_requested = retry == Retry::Requested;
+            if is_requested && !self.is_safe && !target.retries.remote_localities {
+                self.restrictions.spills_within = Some(upstream_cluster.cluster.clone());
+            }
             // A silent cluster is left. The exception is a brief silence, after which another local gateway may work.
             // A resend does not try that gateway, because other priorities are waiting for their turn.
             if silence.is_some_and(|silence| silence != Silence::Brief || order.turn == Turn::Resend) {

@@ -52,14 +52,15 @@ impl Offers {
         let list = &priorities.list;
         let has_neighbour = list.priorities().get(chosen).is_some_and(|priority| priority.usable > 1);
         let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
-        let is_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills() && has_alternative);
+        let are_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills());
+        let is_useful = are_possible && (list.fails_when_full() || has_alternative);
         let is_of_session = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_));
-        let first = if is_possible { tally.first_offer(list.fails_when_full(), is_of_session) } else { None };
+        let first = if is_useful { tally.first_offer(list.fails_when_full(), is_of_session) } else { None };
         let is_on = first.is_some();
         let (first, first_remarks) = first.unwrap_or_default();
         Self {
             is_on,
-            are_possible: is_possible,
+            are_possible,
             follows_timeout: false,
             first,
             first_remarks,
@@ -69,7 +70,8 @@ impl Offers {
         }
     }
 
-    /// Makes the retry after a timeout an offer, even if offers have been in vain. It must not lengthen a queue.
+    /// Makes the retry after a timeout an offer, even if offers have been in vain or it has nowhere else to go. It must not
+    /// lengthen a queue.
     pub(super) fn renew_after_timeout(&mut self, request: &OutgoingRequest, tally: &Tally<'_>) {
         self.follows_timeout = true;
         if self.is_on || !self.are_possible || !request.body.can_be_offered() {

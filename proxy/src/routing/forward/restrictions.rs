@@ -14,9 +14,16 @@ pub(crate) struct Restrictions {
     pub(crate) refused_by: Option<ClusterName>,
     /// The cluster whose application has begun a call that must not run in a second cluster.
     pub(crate) begun_in: Option<ClusterName>,
+    /// The cluster in which `retryOn` repeats such a call. Only a failure lets it leave, and not a decline.
+    pub(crate) spills_within: Option<ClusterName>,
 }
 
 impl Restrictions {
+    /// Returns true if a request that was declined may be offered to a cluster.
+    pub(super) fn allow_spill(&self, cluster: &ClusterName) -> bool {
+        self.allow_cluster(cluster) && self.spills_within.as_ref().is_none_or(|own| own == cluster)
+    }
+
     /// Begins an attempt, unless the cluster is at its rate limit.
     pub(crate) fn start_attempt<'a>(
         &mut self,

@@ -281,7 +281,7 @@ impl<'a> Tally<'a> {
                 self.worker.connections.track(body, self.target.placement(&cluster.cluster), Arc::clone(endpoint));
         }
         if let Some(last) = last.filter(|last| last.is_undecided) {
-            let body = OpenBody::new(self.route, wait, now).filter(|_| !self.target.is_mirror && rejection.is_none());
+            let body = (!self.target.is_mirror && rejection.is_none()).then(|| OpenBody::new(self.route, wait, now));
             outcome.on_end = OnEnd::new(now, self.count_at_end(last, body, self.declines_by_itself(outcome)));
         }
     }
@@ -308,7 +308,11 @@ impl<'a> Tally<'a> {
         let is_remote = self.is_remote(&last);
         let counts_successes = self.target.policy.outlier_detection.rules.is_some();
         let worker = self.worker.number;
+        let upload = self.target.upload.cloned();
         move |event, is_rejected| {
+            if upload.as_ref().is_some_and(|upload| upload.is_complete()) {
+                body.iter_mut().for_each(OpenBody::note_complete_request);
+            }
             let observed = body.as_mut().and_then(|body| state.experience.lock().observe_body(body, event, now()));
             let ending = match event {
                 BodyEvent::Ended { ending, .. } => ending,

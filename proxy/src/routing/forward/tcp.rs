@@ -25,7 +25,7 @@ use crate::{
     snapshot::Priorities,
     upstream::{
         circuit_breaker::CircuitBreaker,
-        cluster::Call,
+        cluster::{Call, UpstreamCluster},
         connect::ConnectError,
         endpoint_stats::EndpointStats,
         inner_protocol::InnerProtocol,
@@ -66,6 +66,8 @@ pub(crate) struct OpenedStream {
     pub(crate) guard: Guard,
     /// Counts as an open connection of its cluster. It is set once the attempts are over.
     pub(crate) open: Option<RoutedConnection>,
+    /// The cluster for which it has counted as a success. It is set at the same time.
+    pub(crate) cluster: Option<Arc<UpstreamCluster>>,
     /// True if the client has waited for a switchover.
     pub(crate) was_held: bool,
 }
@@ -122,7 +124,8 @@ pub(crate) async fn open(
     let open = call.cluster.map(|upstream| {
         worker.connections.register_routed(target.placement(&upstream.cluster), Arc::clone(&opened.stats))
     });
-    Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), open, ..opened })
+    let cluster = call.cluster.cloned();
+    Ok(OpenedStream { guard: Some(Box::new((opened.guard, permit))), open, cluster, ..opened })
 }
 
 async fn try_priorities<'a>(
@@ -244,6 +247,7 @@ pub(crate) async fn open_direct(
                 stats: Arc::clone(stats),
                 guard: Some(Box::new(guard)),
                 open: None,
+                cluster: None,
                 was_held: false,
             };
             opened.confirmed(opening.when).await
@@ -353,6 +357,7 @@ async fn open_through_gateway(
         upstream: accept.endpoint_id.into(),
         guard: None,
         open: None,
+        cluster: None,
         was_held: false,
     })
 }

@@ -2,7 +2,10 @@
 //! the cluster that was tried last.
 
 use std::{
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
@@ -92,7 +95,7 @@ impl UpstreamCluster {
 /// A TCP connection or a UDP flow over all its attempts. It is counted when it is dropped.
 pub(crate) struct Call<'a> {
     /// The cluster of the last attempt. A call without one is a refusal, which its service counts.
-    pub(crate) cluster: Option<&'a UpstreamCluster>,
+    pub(crate) cluster: Option<&'a Arc<UpstreamCluster>>,
     pub(crate) is_denied: bool,
     failed: bool,
     worker: usize,
@@ -124,7 +127,7 @@ mod tests {
 
     #[test]
     fn requests_count_by_their_ending_and_a_connection_for_its_last_cluster() {
-        let [east, west] = ["east", "west"].map(|name| UpstreamCluster::new(name.parse().unwrap(), 1));
+        let [east, west] = ["east", "west"].map(|name| Arc::new(UpstreamCluster::new(name.parse().unwrap(), 1)));
         for ending in [Ending::Success, Ending::Throttled, Ending::Error, Ending::Unanswered] {
             west.record_request(0, ending, Duration::ZERO, ending == Ending::Success);
         }

@@ -133,3 +133,41 @@ async fn a_session_stays_at_an_endpoint_that_fails_and_leaves_one_that_answers_n
     })
     .await;
 }
+
+#[tokio::test]
+async fn retries_after_timeouts_stop_even_if_there_is_no_other_endpoint() {
+    let retries = "retries: {attempts: 3, perTryTimeout: 300ms, retryOn: 5xx}";
+    let mesh =
+        YamlMesh::start(&ratings_route(&format!("route: [{{destination: {{host: ratings}}}}], {retries}"))).await;
+    let client = &mesh.clients("ratings")[0];
+    for _ in 0..REQUESTS {
+        client.send("POST", "/", &[], "order").await;
+    }
+    eventually("each of eight requests arrives once", || async {
+        mesh.echo.take();
+        join_all((0..8).map(|_| client.send("POST", "/", &[("x-hang", "1")], "order"))).await;
+        let delivered = mesh.echo.take().len();
+        if delivered <= 8 { Ok(()) } else { Err(format!("{delivered} arrive")) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn errors_of_the_proxy_itself_are_reported_for_their_service() {
+    let mesh =
+        YamlMesh::start(&ratings_route("match: [{uri: {exact: /a}}], route: [{destination: {host: absent}}]")).await;
+    let client = &mesh.clients("ratings")[0];
+    assert_eq!([client.get("/a", &[]).await.status, client.get("/b", &[]).await.status], [503, 404]);
+    eventually("control knows both", || async {
+        let calls = mesh.east.fake_control.load_report("bookinfo/ratings", "").calls.unwrap_or_default();
+        if (calls.failed, calls.rejected) == (1, 1) { Ok(()) } else { Err(format!("{calls:?}")) }
+    })
+    .await;
+}
+
+fn ratings_route(fields: &str) -> String {
+    format!(
+        "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {{name: ratings, namespace: bookinfo}}\n\
+         spec: {{hosts: [ratings], http: [{{{fields}}}]}}\n"
+    )
+}

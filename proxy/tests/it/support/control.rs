@@ -99,6 +99,8 @@ impl FakeControl {
             all_calls.connections += calls.connections;
             all_calls.unanswered += calls.unanswered;
             all_calls.spilled += calls.spilled;
+            all_calls.failed += calls.failed;
+            all_calls.rejected += calls.rejected;
             all_calls.denied += calls.denied;
             all_calls.sent_back += calls.sent_back;
             sum.latency.resize(report.latency.len(), 0);

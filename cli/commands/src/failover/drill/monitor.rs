@@ -20,6 +20,9 @@ use crate::failover::control_planes::UnreachableControl;
 /// A smaller fraction of traffic counts as none. It is a rounding error of the weights.
 const MIN_TRAFFIC: f64 = 0.0005;
 
+/// Callers with this many requests a second do not stop by chance when a drill begins.
+const MIN_STEADY_RATE: f64 = 1.0;
+
 /// The traffic from an importing cluster to a service.
 #[derive(Clone, Debug, Default)]
 struct ServiceTraffic {
@@ -46,6 +49,7 @@ impl ServiceTraffic {
         let has_traffic = self.requests > 0.0 || self.open.is_some_and(|count| count.open > count.to_pods);
         match self.moved_after {
             Some(_) if self.is_served_elsewhere => Proof::Served,
+            Some(_) if self.rate_before.requests >= MIN_STEADY_RATE => Proof::Unanswered,
             None if self.is_private => Proof::Private,
             None if has_traffic => Proof::Stayed,
             _ => Proof::NoTraffic,
@@ -392,6 +396,17 @@ pub mod tests {
             let failure = failure(importer, before, during, has_requests).unwrap();
             assert!(failure.contains(expected), "{failure}");
         }
+    }
+
+    #[test]
+    fn requests_that_moved_and_got_no_answer_fail_a_drill() {
+        let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(1.0, 0.0));
+        let mut waiting = responses(0.0, 0.0);
+        waiting[0].1.truncate(1);
+        waiting[0].1[0].clusters.iter_mut().for_each(|cluster| cluster.requests_per_second = 0.0);
+        monitor.update(Duration::from_secs(1), &waiting, vec![]);
+        let failure = monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure().unwrap();
+        assert!(failure.starts_with("no other cluster has answered the requests for shop/cart"), "{failure}");
     }
 
     #[test]

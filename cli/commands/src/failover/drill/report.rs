@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_dashboard::api::overview::Problem;
+use isthmus_dashboard::api::overview::{Problem, ProblemKind};
 use isthmus_mesh::failover::connections::OpenCount;
 use serde::Serialize;
 
@@ -150,6 +150,8 @@ pub enum Proof {
     Served,
     /// Their traffic could not leave the drilled cluster.
     Stayed,
+    /// They were calling when it moved, and have had no answer since.
+    Unanswered,
     /// They sent nothing.
     NoTraffic,
     /// They are in the drilled cluster, and no other cluster has or calls the service.
@@ -169,6 +171,7 @@ impl Report {
     pub fn failure(&self) -> Option<String> {
         let Self { cluster, seconds, .. } = self;
         let stayed = self.services_with(Proof::Stayed);
+        let unanswered = self.unanswered_services();
         Some(if let Some(reason) = self.abort_reason() {
             format!("the drill of {cluster} was stopped after {seconds} s {reason}")
         } else if let Some(increases) = self.describe_error_increases() {
@@ -178,6 +181,12 @@ impl Report {
                 "some traffic could not leave {cluster}: {}; it would be lost with that cluster, and `isthmus failover \
                  simulate --down {cluster}` says why",
                 Vec::from_iter(stayed).join(", ")
+            )
+        } else if !unanswered.is_empty() {
+            format!(
+                "no other cluster has answered the requests for {}; look at the pods there, or drill for longer if such \
+                 requests are slow",
+                Vec::from_iter(unanswered).join(", ")
             )
         } else if self.has_left_connections() {
             format!(
@@ -198,6 +207,14 @@ impl Report {
     pub fn untested_services(&self) -> Vec<&str> {
         let tested = &self.services_with(Proof::Served) | &self.services_with(Proof::Stayed);
         self.services_with(Proof::NoTraffic).difference(&tested).copied().collect()
+    }
+
+    /// A cluster may answer the first requests and then hang, which only the diagnosis shows.
+    fn unanswered_services(&self) -> BTreeSet<&str> {
+        let hanging = self.problems.iter().filter(|problem| problem.kind == ProblemKind::Hanging);
+        let hanging: BTreeSet<_> = hanging.filter_map(|problem| problem.service.as_deref()).collect();
+        let moved = &self.services_with(Proof::Served) | &self.services_with(Proof::NoTraffic);
+        &self.services_with(Proof::Unanswered) | &(&hanging & &moved)
     }
 
     fn services_with(&self, proof: Proof) -> BTreeSet<&str> {

@@ -103,6 +103,7 @@ fn service_table(report: &Report) -> String {
                 match service.proof {
                     Proof::Served => "served elsewhere",
                     Proof::Stayed => "! could not leave",
+                    Proof::Unanswered => "! no answer",
                     Proof::NoTraffic => "no traffic",
                     Proof::Private => "only used there",
                 }

@@ -91,7 +91,7 @@ impl Attempts<'_> {
     }
 
     fn may_spill(&self, from: usize, to: usize) -> bool {
-        if !self.priorities.get(to).is_some_and(|(_, upstream)| self.restrictions.allow_cluster(&upstream.cluster)) {
+        if !self.priorities.get(to).is_some_and(|(_, upstream)| self.restrictions.allow_spill(&upstream.cluster)) {
             return false;
         }
         let priorities = self.priorities.list.priorities();
