@@ -18,8 +18,13 @@ use crate::support::{self, TestMesh, eventually};
 #[test]
 fn a_drill_ends_after_its_time_or_on_request() {
     let (mesh, _) = start_mesh(227);
-    drill_passes_only_with_traffic(&mesh);
     while_calling(&mesh, "details", || drill_ends_on_request_and_leaves_no_operation(&mesh));
+    // `isthmus up` has called it too.
+    eventually("details has no traffic any more", || {
+        if is_called(&mesh, "details") { Err("it has".into()) } else { Ok(()) }
+    });
+    eventually("us-west uses its local reviews again", || check_cluster_in_use(&mesh, "us-west", "us-west", 3));
+    drill_passes_only_with_traffic(&mesh);
 }
 
 #[test]
@@ -29,6 +34,12 @@ fn a_drill_that_does_harm_is_aborted() {
     let output = aborted_drill(&mesh, "3h", || send("/status/404", 404, 5));
     assert_contains(&output, &["of requests are denied or rejected"]);
     drill_is_aborted_when_requests_fail(&mesh);
+}
+
+fn is_called(mesh: &TestMesh, service: &str) -> bool {
+    let status = json(mesh, &["failover", "status", &format!("{service}.bookinfo")]);
+    let mut places = status["rows"].as_array().unwrap().iter().flat_map(|row| row["places"].as_array().unwrap());
+    places.any(|place| place["requests_per_second"].as_f64() > Some(0.0))
 }
 
 /// Runs `action` while a client in us-west of the mesh 227 keeps calling a service.
@@ -41,16 +52,7 @@ fn while_calling<T>(mesh: &TestMesh, service: &str, action: impl FnOnce() -> T) 
                 get("127.228.11.1:15080", service, &format!("/{service}/0"));
             }
         });
-        eventually("control counts the requests", || {
-            let status = json(mesh, &["failover", "status", &format!("{service}.bookinfo")]);
-            let mut places =
-                status["rows"].as_array().unwrap().iter().flat_map(|row| row["places"].as_array().unwrap());
-            if places.any(|place| place["requests_per_second"].as_f64() > Some(0.0)) {
-                Ok(())
-            } else {
-                Err(status.to_string())
-            }
-        });
+        eventually("control counts the requests", || is_called(mesh, service).then_some(()).ok_or("none".into()));
         action()
     })
 }
@@ -65,7 +67,6 @@ fn drill_passes_only_with_traffic(mesh: &TestMesh) {
     let proof =
         |name| &us_west["services"].as_array().unwrap().iter().find(|row| row["service"] == name).unwrap()["proof"];
     assert_eq!([proof("bookinfo/reviews"), proof("bookinfo/details")], ["served", "noTraffic"], "{report}");
-    eventually("us-west uses its local reviews again", || check_cluster_in_use(mesh, "us-west", "us-west", 3));
 }
 
 /// Only us-west has `details`, which is being called.
