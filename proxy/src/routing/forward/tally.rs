@@ -1,6 +1,8 @@
 //! Counts a request as its caller experiences it: for outlier detection, for failover, and for the dashboard. All three get
 //! the same [`Ending`] from here, also if the request times out, is abandoned, or fails in its trailers.
 
+mod body;
+
 use std::{
     cell::{Cell, RefCell},
     future::poll_fn,
@@ -18,13 +20,13 @@ use isthmus_mesh::{
         offer::Offer,
         outlier::RequestResult,
         remarks::Remarks,
-        response_body::{BodyEvent, OpenBody},
+        response_body::OpenBody,
         response_flag::ResponseFlag,
         route_latency::{RouteClass, Wait},
     },
 };
 
-use super::{HopRecorder, Outcome, OutgoingRequest, Target, attempt_error::AttemptError, retry_state::sidecar_failure};
+use super::{Outcome, OutgoingRequest, Target, attempt_error::AttemptError, retry_state::sidecar_failure};
 use crate::{
     clock::{Expiry, now},
     protocol::{
@@ -293,49 +295,6 @@ impl<'a> Tally<'a> {
             && self.target.policy.outlier_detection.rules.is_none()
             && outcome.peer.as_ref().is_some_and(|peer| peer.knows_offers)
             && outcome.response.as_ref().is_ok_and(|response| sidecar_failure(response).is_none())
-    }
-
-    /// Returns what counts a response whose body or trailers may still fail, or hang.
-    fn count_at_end(
-        &self,
-        last: LastAttempt,
-        mut body: Option<OpenBody>,
-        declines_by_itself: bool,
-    ) -> impl FnMut(BodyEvent, bool) + 'static {
-        let Target { scope, port, is_mirror, .. } = *self.target;
-        let state = Arc::clone(self.target.state);
-        let subset = self.target.subset.map(Box::<str>::from);
-        let is_remote = self.is_remote(&last);
-        let counts_successes = self.target.policy.outlier_detection.rules.is_some();
-        let worker = self.worker.number;
-        let upload = self.target.upload.cloned();
-        move |event, is_rejected| {
-            if upload.as_ref().is_some_and(|upload| upload.is_complete()) {
-                body.iter_mut().for_each(OpenBody::note_complete_request);
-            }
-            let observed = body.as_mut().and_then(|body| state.experience.lock().observe_body(body, event, now()));
-            let ending = match event {
-                BodyEvent::Ended { ending, .. } => ending,
-                BodyEvent::Abandoned { .. } => observed.unwrap_or(Ending::Success),
-                _ => return,
-            };
-            if ending.is_failure() && !is_mirror {
-                last.cluster.record_late_failure(worker, ending);
-            } else if is_rejected && !is_mirror {
-                last.cluster.record_rejection(worker, Rejection::Rejected);
-            }
-            if ending == Ending::Error && declines_by_itself && !blames(&state, &last) {
-                return;
-            }
-            let has_effect =
-                |endpoint: &&Arc<EndpointStats>| ending.is_failure() || counts_successes || endpoint.has_failures();
-            if let Some(endpoint) = last.endpoint.as_ref().filter(has_effect) {
-                let hops = HopRecorder::default();
-                let target = Target::new(&state, scope, subset.as_deref(), port, &hops);
-                let result = if ending.is_failure() { RequestResult::Failure } else { RequestResult::Success };
-                target.observe(endpoint, is_remote.then_some(&last.cluster.cluster), result);
-            }
-        }
     }
 
     fn wait(&self, now: Duration) -> Wait {

@@ -1,0 +1,117 @@
+use super::*;
+use crate::failover::status::tests::{sample_cluster, sample_row};
+
+/// Two services of us: shop/cart, of whose requests eu gets this fraction, and shop/only, which only eu offers.
+pub fn responses(eu: f64, error_rate: f64) -> Vec<(String, Vec<FailoverRow>)> {
+    let mut clusters = vec![sample_cluster("eu", eu), sample_cluster("us", 1.0 - eu)];
+    for cluster in &mut clusters {
+        (cluster.error_rate, cluster.rate_limited_per_second) = (error_rate, error_rate * 50.0);
+    }
+    let only = sample_row("shop/only", "us", vec![sample_cluster("eu", 1.0)]);
+    vec![("us".into(), vec![sample_row("shop/cart", "us", clusters), only])]
+}
+
+/// A drill of eu, in which shop/cart moves within 400 ms and shop/only cannot.
+pub fn sample_monitor() -> DrillMonitor {
+    let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(1.0, 0.0));
+    monitor.update(Duration::from_millis(200), &responses(0.5, 0.0), vec![]);
+    monitor.update(Duration::from_millis(400), &responses(0.0, 0.1), vec![]);
+    let unreachable = vec![UnreachableControl { cluster: "ap".into(), reason: "refused".into() }];
+    monitor.update(Duration::from_millis(1400), &responses(0.0, 0.1), unreachable);
+    monitor
+}
+
+#[test]
+fn moves_are_timed_and_failures_counted() {
+    let monitor = sample_monitor();
+    assert!(!monitor.has_moved(), "shop/only cannot move");
+    let progress: Vec<_> =
+        monitor.progress().map(|progress| (progress.importer, progress.moved, progress.total)).collect();
+    assert_eq!(progress, [("us", 1, 2)]);
+    let report = monitor.into_report("us", Duration::from_millis(1400), DrillEnd::Completed);
+    let us = &report.importers[0];
+    assert_eq!((us.moved_services, us.total_services, us.move_took_seconds), (1, 2, Some(0.4)));
+    assert_eq!(
+        (us.requests, us.failed),
+        (28.0, 1.0),
+        "20 requests per second for 1.4 s; a tenth of 10 per second fails for 1.2 s"
+    );
+    assert_eq!(us.rate_limited, 12.0, "5 per second at each of two clusters for 1.2 s");
+    assert_eq!((us.error_rate_before, us.slowest_p90_ms), (0.0, 4));
+    assert_eq!(us.services[0].during, [("us".to_owned(), 1.0)].into());
+    assert_eq!(us.services[1].moved_after_seconds, None);
+    assert_eq!(report.unreachable["ap"], "refused");
+}
+
+#[test]
+fn service_without_fallback_is_found() {
+    let mut monitor = sample_monitor();
+    assert_eq!(monitor.service_without_fallback(), None);
+    let unserved = sample_row("shop/only", "us", vec![sample_cluster("eu", 0.0)]);
+    monitor.update(Duration::from_secs(2), &[("us".into(), vec![unserved])], vec![]);
+    assert_eq!(monitor.service_without_fallback(), Some(("us", "shop/only")));
+}
+
+#[test]
+fn error_increase_includes_refused_requests() {
+    let mut failing = sample_monitor();
+    assert!(failing.error_increases().is_empty(), "one failure of 28 requests may be chance");
+    failing.update(Duration::from_secs(20), &responses(0.0, 0.5), vec![]);
+    let report = failing.into_report("us", Duration::from_secs(20), DrillEnd::Completed);
+    assert_eq!(report.describe_error_increases().unwrap(), "shop/cart from us: 47.1 %, 0.0 % before");
+    let mut refused = sample_monitor();
+    let row = FailoverRow { refused_per_second: 10.0, ..sample_row("shop/only", "us", vec![]) };
+    refused.update(Duration::from_secs(3), &[("us".into(), vec![row])], vec![]);
+    let report = refused.into_report("us", Duration::from_secs(3), DrillEnd::Completed);
+    assert_eq!((report.error_increases.len(), report.error_increases[0].service.as_str()), (1, "shop/only"));
+    assert!(report.importers[0].failed >= 16.0, "refused requests are counted");
+}
+
+/// Returns why a drill of eu fails, in which one service of an importer goes from one row to another.
+fn failure(importer: &str, before: &[(&str, f64)], during: &[(&str, f64)], has_requests: bool) -> Option<String> {
+    let responses = |split: &[(&str, f64)]| {
+        let mut clusters: Vec<_> = split.iter().map(|(name, part)| sample_cluster(name, *part)).collect();
+        clusters.iter_mut().filter(|_| !has_requests).for_each(|cluster| cluster.requests_per_second = 0.0);
+        let row = FailoverRow { excluded: BTreeMap::new(), ..sample_row("shop/db", importer, clusters) };
+        vec![(importer.to_owned(), vec![row])]
+    };
+    let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(before));
+    monitor.update(Duration::from_secs(1), &responses(during), vec![]);
+    monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure()
+}
+
+#[test]
+fn a_drill_passes_only_if_other_clusters_have_served_requests_and_none_had_to_stay() {
+    let at_home = [("eu", 1.0), ("us", 0.0)];
+    let abroad = [("eu", 0.0), ("us", 1.0)];
+    let only = [("eu", 1.0)];
+    assert_eq!(failure("us", &at_home, &abroad, true), None);
+    for (importer, before, during, has_requests, expected) in [
+        ("us", &at_home[..], &abroad[..], false, "has proved nothing"),
+        ("us", &abroad, &abroad, true, "has proved nothing"),
+        ("eu", &only, &only, true, "has proved nothing"),
+        ("us", &only, &only, true, "could not leave eu: shop/db"),
+        ("eu", &at_home, &at_home, true, "could not leave eu: shop/db"),
+    ] {
+        let failure = failure(importer, before, during, has_requests).unwrap();
+        assert!(failure.contains(expected), "{failure}");
+    }
+}
+
+#[test]
+fn requests_that_moved_and_got_no_answer_fail_a_drill() {
+    let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(1.0, 0.0));
+    let mut waiting = responses(0.0, 0.0);
+    waiting[0].1.truncate(1);
+    waiting[0].1[0].clusters.iter_mut().for_each(|cluster| cluster.requests_per_second = 0.0);
+    monitor.update(Duration::from_secs(1), &waiting, vec![]);
+    let failure = monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure().unwrap();
+    assert!(failure.starts_with("no other cluster has answered the requests for shop/cart"), "{failure}");
+}
+
+#[test]
+fn service_that_returns_has_not_moved() {
+    let mut monitor = sample_monitor();
+    monitor.update(Duration::from_secs(2), &responses(1.0, 0.0), vec![]);
+    assert_eq!(monitor.progress().map(|progress| progress.moved).sum::<usize>(), 0);
+}

@@ -1,0 +1,63 @@
+//! Counts what becomes of a response after its head. That outlives the request, so it keeps its own copies.
+
+use std::sync::Arc;
+
+use isthmus_mesh::{
+    ending::Ending,
+    request::{
+        outlier::RequestResult,
+        response_body::{BodyEvent, OpenBody},
+    },
+};
+
+use super::{LastAttempt, Tally, blames};
+use crate::{
+    clock::now,
+    routing::forward::{HopRecorder, Target},
+    upstream::{cluster::Rejection, endpoint_stats::EndpointStats},
+};
+
+impl Tally<'_> {
+    /// Returns what counts a response whose body or trailers may still fail, or hang.
+    pub(super) fn count_at_end(
+        &self,
+        last: LastAttempt,
+        mut body: Option<OpenBody>,
+        declines_by_itself: bool,
+    ) -> impl FnMut(BodyEvent, bool) + 'static {
+        let Target { scope, port, is_mirror, .. } = *self.target;
+        let state = Arc::clone(self.target.state);
+        let subset = self.target.subset.map(Box::<str>::from);
+        let is_remote = self.is_remote(&last);
+        let counts_successes = self.target.policy.outlier_detection.rules.is_some();
+        let worker = self.worker.number;
+        let upload = self.target.upload.cloned();
+        move |event, is_rejected| {
+            if upload.as_ref().is_some_and(|upload| upload.is_complete()) {
+                body.iter_mut().for_each(OpenBody::note_complete_request);
+            }
+            let observed = body.as_mut().and_then(|body| state.experience.lock().observe_body(body, event, now()));
+            let ending = match event {
+                BodyEvent::Ended { ending, .. } => ending,
+                BodyEvent::Abandoned { .. } => observed.unwrap_or(Ending::Success),
+                _ => return,
+            };
+            if ending.is_failure() && !is_mirror {
+                last.cluster.record_late_failure(worker, ending);
+            } else if is_rejected && !is_mirror {
+                last.cluster.record_rejection(worker, Rejection::Rejected);
+            }
+            if ending == Ending::Error && declines_by_itself && !blames(&state, &last) {
+                return;
+            }
+            let has_effect =
+                |endpoint: &&Arc<EndpointStats>| ending.is_failure() || counts_successes || endpoint.has_failures();
+            if let Some(endpoint) = last.endpoint.as_ref().filter(has_effect) {
+                let hops = HopRecorder::default();
+                let target = Target::new(&state, scope, subset.as_deref(), port, &hops);
+                let result = if ending.is_failure() { RequestResult::Failure } else { RequestResult::Success };
+                target.observe(endpoint, is_remote.then_some(&last.cluster.cluster), result);
+            }
+        }
+    }
+}
