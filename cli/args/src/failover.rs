@@ -114,7 +114,7 @@ pub enum FailoverCommand {
     /// Test the failure of a cluster: drain it at once, watch error rates, and print a report.
     ///
     /// Traffic returns when error rates rise, at Ctrl-C, after --for, or with `isthmus cluster undrain`.
-    /// Exits with 1 if the drill was aborted, more requests failed than before, or connections stayed in the cluster.
+    /// Exits with 1 unless other clusters have served all traffic as well as before. So a drill needs traffic to pass.
     Drill {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]
