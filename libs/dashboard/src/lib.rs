@@ -24,6 +24,7 @@
 pub mod api;
 mod assessment;
 mod budgets;
+mod by_name;
 mod dashboard;
 mod decline_finding;
 mod declines;

@@ -7,6 +7,7 @@ use isthmus_mesh::failover::window::{LATENCY_BOUNDS_MS, LATENCY_BUCKETS};
 
 use crate::{
     api::Signals,
+    by_name::update,
     summary::{Counts, OTHER, Traffic},
 };
 
@@ -178,14 +179,6 @@ pub(crate) fn capacity(services: impl Iterator<Item = (f64, Option<f64>)>) -> Op
         declared.filter(|_| with > 0.0).map(|sum| round(sum * (1.0 + without / with)))
     } else {
         declared
-    }
-}
-
-/// Changes a value, which is created if it is new. Only then is the key copied.
-pub(crate) fn update<T: Default>(map: &mut BTreeMap<String, T>, key: &str, change: impl FnOnce(&mut T)) {
-    match map.get_mut(key) {
-        Some(value) => change(value),
-        None => change(map.entry(key.to_owned()).or_default()),
     }
 }
 

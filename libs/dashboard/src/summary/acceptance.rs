@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use isthmus_mesh::failover::drill::RequestCounts;
 
 use super::traffic::FlowKey;
-use crate::rates::update;
+use crate::by_name::update;
 
 /// Older requests fade with this time constant, and a cluster without newer ones is forgotten.
 pub(super) const MEMORY_MS: u64 = 3_600_000;

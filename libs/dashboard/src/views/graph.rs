@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     api::{Crossing, Edge},
-    rates::{Rate, round, update},
+    by_name::update,
+    rates::{Rate, round},
     state::State,
     summary::OTHER,
 };

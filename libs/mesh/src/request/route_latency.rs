@@ -9,7 +9,6 @@ mod class;
 use std::time::Duration;
 
 pub use self::class::RouteClass;
-pub(crate) use self::class::RouteKey;
 use super::route_table::RouteTable;
 
 /// The requests that a key needs before it is a route of its own.

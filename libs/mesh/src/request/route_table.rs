@@ -1,6 +1,7 @@
 //! A value for each route that was used recently. Paths are chosen by others, so the table has a fixed size.
 
-use super::route_latency::RouteKey;
+/// Names a route.
+pub(crate) type RouteKey = u32;
 
 const MAX_ROUTES: usize = 256;
 /// A new route replaces the route that was unused for longest among this many neighbours.

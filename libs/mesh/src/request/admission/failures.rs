@@ -11,7 +11,7 @@ use super::{
     history::{History, MEMORY},
     record::{Finished, Origin, Record},
 };
-use crate::{ending::Ending, request::route_latency::RouteKey};
+use crate::{ending::Ending, request::route_table::RouteKey};
 
 /// The records of single callers. Further callers are judged by the records of their routes and of the pod alone.
 const MAX_CALLER_RECORDS: usize = 2048;

@@ -6,7 +6,7 @@ use super::{
     CallerId,
     history::{History, STREAK},
 };
-use crate::{ending::Ending, request::route_latency::RouteKey};
+use crate::{ending::Ending, request::route_table::RouteKey};
 
 /// Failures among the last 64 requests from which a record is failing: a fifth.
 const FAILING_FROM: u32 = 13;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::request::{route_latency::RouteKey, route_table::RouteTable};
+use crate::request::route_table::{RouteKey, RouteTable};
 
 /// The answers from which a rate is stated, and over which it is averaged.
 const MIN_ANSWERS: u8 = 8;

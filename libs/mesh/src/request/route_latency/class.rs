@@ -3,15 +3,15 @@
 //! A word of a path may name a route, as `poll` does, or an object, as `blue-shirt` does. Only repetition tells them apart.
 //! So a path has several keys, from all its words to their mere number, and the first key that keeps coming back is its route.
 
-use crate::hash::{fnv1a, mix};
+use crate::{
+    hash::{fnv1a, mix},
+    request::route_table::RouteKey,
+};
 
 /// The bytes of a path that decide its class.
 const MAX_PREFIX: usize = 96;
 /// The keys of a path: all words; the last word; all words but the last; no word. Each includes the number of words.
 const KEYS: usize = 4;
-
-/// Names a route.
-pub(crate) type RouteKey = u32;
 
 /// Requests that are likely to take about the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
