@@ -9,7 +9,6 @@ mod channel;
 mod driver;
 mod kept;
 mod registry;
-mod socket_options;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,6 @@ use crate::{
         endpoint_stats::RemoteEndpoints,
         inner_protocol::InnerProtocol,
         lifetime,
-        movable::Channel,
         path::{CurrentPath, PathState},
         pool::{
             Peer,
@@ -226,12 +225,7 @@ impl StreamOpener {
             self.eject_wrong_identity(endpoint, reason);
         }
         let (mut stream, preface, accept) = connected?;
-        let settings = self.key.settings.as_deref();
-        let (channel, _) = stream.stream().get_ref();
-        // A movable stream turns the default on by itself, if it lasts.
-        if matches!(channel, Channel::Fixed(_)) || settings.is_some_and(|settings| settings.tcp_keepalive.is_some()) {
-            lifetime::set_keepalive(&stream, settings);
-        }
+        lifetime::set_keepalive(&stream, self.key.settings.as_deref());
         let namespace = self.key.service.namespace();
         let cluster = self.key.cluster.to_string();
         let assumed = metadata::assumed(&accept.endpoint_id, namespace, cluster, accept.zone.clone());

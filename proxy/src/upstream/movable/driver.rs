@@ -9,12 +9,13 @@ use std::{
     time::Duration,
 };
 
-use isthmus_http::Transport;
+use isthmus_http::{Transport, batching::PIECE_SIZE};
 use isthmus_wire::movable::{Move, Stream, StreamKey};
 use rustls::ConnectionCommon;
+use socket2::SockRef;
 use tokio::time::{Instant, Sleep};
 
-use super::{socket_options, state::State};
+use super::state::State;
 
 /// The time between two ticks of a stream that is in use. An idle stream has no timer.
 const TICK: Duration = Duration::from_secs(1);
@@ -29,6 +30,7 @@ pub(crate) struct Driver(Rc<RefCell<State>>);
 
 impl Driver {
     pub(super) fn new(state: Rc<RefCell<State>>) -> Self {
+        state.borrow().stream.legs().for_each(limit_unsent);
         Self(state)
     }
 
@@ -90,7 +92,7 @@ impl Driver {
 
     /// Goes on on a new leg. `received` is what the peer has stated. Returns false if the stream was reset instead.
     pub(crate) fn adopt(&self, leg: Box<dyn Transport>, number: u64, kind: Move, received: u64) -> bool {
-        socket_options::apply(&leg);
+        limit_unsent(&leg);
         let state = &mut *self.0.borrow_mut();
         if kind == Move::Repair {
             state.stream.legs().for_each(|old| old.reset());
@@ -106,5 +108,12 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         self.0.borrow_mut().close();
+    }
+}
+
+/// The kernel would queue megabytes for a slow reader, and the stream would have to keep all of them too.
+fn limit_unsent(leg: &impl Transport) {
+    if let Some(tcp) = leg.tcp() {
+        let _ = SockRef::from(tcp).set_tcp_notsent_lowat(4 * PIECE_SIZE as u32);
     }
 }

@@ -13,10 +13,7 @@ use isthmus_http::Transport;
 use isthmus_wire::movable::{Stream, Violation};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{
-    kept::{Account, KeptBytes},
-    socket_options::{self, MAX_UNSENT},
-};
+use super::kept::{Account, KeptBytes};
 
 /// How far the driver reads ahead of the session, to reach the records behind a few unread bytes.
 const INBOX_SIZE: usize = 4 << 10;
@@ -62,7 +59,6 @@ pub(crate) struct State {
     pub(super) driver: Waker,
     reader: Option<Waker>,
     writer: Option<Waker>,
-    has_socket_options: bool,
     pub(super) is_ticking: bool,
     /// True if the session has read since the driver has set its timer.
     pub(super) was_read: bool,
@@ -86,7 +82,6 @@ impl State {
             driver: Waker::noop().clone(),
             reader: None,
             writer: None,
-            has_socket_options: false,
             is_ticking: true,
             was_read: false,
             wants_reset: false,
@@ -205,15 +200,6 @@ impl State {
         if self.stream.memory() / ACK_LOOKUP_STEP > before / ACK_LOOKUP_STEP {
             self.driver.wake_by_ref();
         }
-        if self.stream.unacknowledged().end >= u64::from(MAX_UNSENT) {
-            self.apply_socket_options();
-        }
-    }
-
-    fn apply_socket_options(&mut self) {
-        if !std::mem::replace(&mut self.has_socket_options, true) {
-            self.stream.legs().for_each(socket_options::apply);
-        }
     }
 
     pub(super) fn poll_flush(&mut self, cx: &Context<'_>) -> Poll<()> {
@@ -304,7 +290,6 @@ impl State {
         if self.is_released && self.stream.is_delivered() {
             return self.close();
         }
-        self.apply_socket_options();
         self.stream.tick();
         // No read finds the reset of a leg that is not being read, and the peer waits only so long for a repair.
         let has_unread_leg = self.is_stalled() || !self.stream.is_settled();

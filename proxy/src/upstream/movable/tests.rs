@@ -4,22 +4,20 @@ use std::{future::pending, io::ErrorKind, pin::pin, rc::Rc, time::Duration};
 
 use isthmus_http::{Transport, task::spawn};
 use isthmus_wire::movable::{Move, Position, StreamKey};
-use socket2::SockRef;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
-    net::TcpStream,
     task::LocalSet,
     time::{sleep, timeout},
 };
 
-use super::{Channel, Driver, KeptBytes, Registry, Role, socket_options::MAX_UNSENT};
+use super::{Channel, Driver, KeptBytes, Registry, Role};
 
-struct End<S = DuplexStream> {
-    channel: Channel<S>,
+struct End {
+    channel: Channel<DuplexStream>,
     driver: Rc<Driver>,
 }
 
-fn start<S: Transport + 'static>(socket: S, role: Role) -> End<S> {
+fn start(socket: DuplexStream, role: Role) -> End {
     let mut channel = Channel::agree(socket, KeptBytes::default());
     let driver = Rc::new(channel.start(role).unwrap());
     let running = Rc::clone(&driver);
@@ -207,28 +205,6 @@ async fn a_handshake_that_is_larger_than_the_socket_is_sent_while_the_session_re
         server.write_all(&[0; 5000]).await.unwrap();
         server.flush().await.unwrap();
         assert_eq!(server.read_u8().await.unwrap(), 1);
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_stream_that_lasts_or_sends_much_gets_keepalive_and_a_short_queue() {
-    run(async {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        for is_idle in [true, false] {
-            let socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-            socket.set_nonblocking(true).unwrap();
-            let mut client = start(TcpStream::from_std(socket.try_clone().unwrap()).unwrap(), Role::Client);
-            let options = SockRef::from(&socket);
-            assert!(!options.keepalive().unwrap());
-            if is_idle {
-                sleep(Duration::from_secs(2)).await;
-            } else {
-                client.channel.write_all(&vec![0; MAX_UNSENT as usize]).await.unwrap();
-            }
-            assert!(options.keepalive().unwrap());
-            assert_eq!(options.tcp_notsent_lowat().unwrap(), MAX_UNSENT);
-        }
     })
     .await;
 }
