@@ -13,7 +13,7 @@ use self::{
     steps::Step::{self, *},
     world::World,
 };
-use crate::{EAST, EUROPE, WEST, extra_steps, violation};
+use crate::{EAST, EUROPE, WEST, extra_steps, name, violation};
 
 /// The steps that cost something. Repairs and the exchange of statements are free.
 const BUDGET: u8 = 1;
@@ -100,6 +100,15 @@ fn after_a_planned_switchover() {
 #[test]
 fn after_a_forced_switchover() {
     assert_holds(World::serving(None), FORCED);
+}
+
+#[test]
+fn a_rebuilt_cluster_that_is_forced_before_it_has_heard_of_the_others_reports_the_conflict() {
+    let forced = FORCED.iter().fold(World::serving(None), |world, step| world.after(*step).unwrap().settled());
+    let steps = [Rebuild(WEST), Join(WEST), Force(WEST), Release(WEST)];
+    let world = steps.iter().fold(forced, |world, step| world.after(*step).unwrap()).settled();
+    assert_eq!(world.open_members(), [WEST]);
+    assert_eq!(world.clusters[WEST].arbiter.decision().unwrap().overruled, Some(name(EAST)));
 }
 
 #[test]

@@ -129,7 +129,10 @@ impl Arbiter {
             // It must not overtake a switchover that a cluster of 0.4.0 has forced meanwhile.
             next.record.term.forced = own.record.term.forced;
         }
-        let other = rivals.iter().map(|rival| &rival.record.active).find(|active| **active != self.cluster);
+        // A rival may name this cluster too, and yet come from writers of which this cluster has not heard.
+        let earlier = rivals.iter().flat_map(|rival| earlier_writers(rival, own));
+        let active = rivals.iter().map(|rival| &rival.record.active);
+        let other = active.chain(earlier).find(|writer| **writer != self.cluster);
         next.overruled = other.or(own.overruled.as_ref()).cloned();
         next.forced_ms = own.forced_ms;
         self.follow(next);
@@ -147,6 +150,16 @@ impl Arbiter {
         };
         Decision::fork(Record { term, active: self.cluster.clone(), phase }, &known, facts.unix_ms)
     }
+}
+
+/// Returns the clusters that were active on the timeline of `rival` without the knowledge of `own`, the latest first.
+fn earlier_writers<'a>(rival: &'a Decision, own: &'a Decision) -> impl Iterator<Item = &'a ClusterName> {
+    let predecessor = match &rival.record.phase {
+        Phase::Holding { from } => Some(from),
+        Phase::Serving | Phase::Closing { .. } => None,
+    };
+    let unknown_forks = rival.timeline.iter().rev().filter(|fork| !own.timeline.contains(fork));
+    predecessor.into_iter().chain(unknown_forks.map(|fork| &fork.cluster))
 }
 
 /// Returns true if `new` says more than `old`, and contradicts nothing of it.
