@@ -12,7 +12,8 @@ use isthmus_mesh::name::SpiffeId;
 use isthmus_runtime::{disk, identity::Identity, listen, tls::ClientAuth};
 use isthmus_wire::MEMBER_ALPN;
 use quinn::{
-    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, ServerConfig, TransportConfig,
+    AckFrequencyConfig, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, ServerConfig,
+    TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
@@ -34,6 +35,11 @@ const ANONYMOUS_WINDOW: u32 = 256 * 1024;
 /// The round trip that is assumed before the first measurement. A lost first packet is sent again after about 0.3 s
 /// instead of 1 s.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
+/// A packet is lost if a later packet has arrived, and so many round trips have passed, as in TCP's RACK. By default, three
+/// later packets would be enough, so a link that reorders packets would count as lossy and carry them twice.
+const LOSS_RTTS: f32 = 1.25;
+/// How often a tunnel with small packets tries larger ones. By default, it would wait up to ten minutes after a repair.
+const MTU_SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// The bytes that the kernel is asked to buffer for a socket. A burst that does not fit is lost.
 pub const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
 /// The length of the secret in the state directory, in bytes.
@@ -65,7 +71,7 @@ pub struct Listener {
 pub struct Quic {
     identity: Identity,
     offload: bool,
-    idle_timeout: Duration,
+    outage_timeout: Duration,
 }
 
 impl Quic {
@@ -73,7 +79,12 @@ impl Quic {
     /// some network cards and tunnels below damage such packets. Connections outlive a silence of `outage_timeout`.
     #[must_use]
     pub fn new(identity: Identity, offload: bool, outage_timeout: Duration) -> Self {
-        Self { identity, offload, idle_timeout: outage_timeout + IDLE_MARGIN }
+        Self { identity, offload, outage_timeout }
+    }
+
+    /// Returns the silence that connections outlive.
+    pub(crate) fn outage_timeout_seconds(&self) -> u32 {
+        u32::try_from(self.outage_timeout.as_secs()).unwrap_or(u32::MAX)
     }
 
     /// Opens an endpoint on `address` for each worker. They accept tunnels and federation members.
@@ -157,10 +168,15 @@ impl Quic {
         let mut acknowledgements = AckFrequencyConfig::default();
         // A gap is still acknowledged at once, so that a loss is repaired as early as without this extension.
         acknowledgements.ack_eliciting_threshold(UNACKNOWLEDGED_PACKETS.into()).reordering_threshold(1u32.into());
+        let mut mtu_discovery = MtuDiscoveryConfig::default();
+        mtu_discovery.interval(MTU_SEARCH_INTERVAL).black_hole_cooldown(MTU_SEARCH_INTERVAL);
         let mut transport = TransportConfig::default();
         transport
+            .mtu_discovery_config(Some(mtu_discovery))
+            .packet_threshold(u32::MAX)
+            .time_threshold(LOSS_RTTS)
             .ack_frequency_config(Some(acknowledgements))
-            .max_idle_timeout(IdleTimeout::try_from(self.idle_timeout).ok())
+            .max_idle_timeout(IdleTimeout::try_from(self.outage_timeout + IDLE_MARGIN).ok())
             .max_concurrent_bidi_streams(INITIAL_STREAMS.into())
             .max_concurrent_uni_streams(0u32.into())
             .stream_receive_window(STREAM_WINDOW.into())
