@@ -164,6 +164,7 @@ async fn connect(
         None => tcp_endpoint::connect(context, &serving, &requirements, header.deadline_ms).await?,
     };
     connected.accept.movable = header.movable;
+    connected.accept.outage_timeout_seconds = context.quic.outage_timeout_seconds();
     Ok((service, connected))
 }
 

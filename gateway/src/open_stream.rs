@@ -231,6 +231,12 @@ impl Opening<'_> {
 pub(crate) fn answer_for_client(context: &Context, tunnel: &Tunnel, mut accept: Accept) -> Result<BytesMut, Refuse> {
     accept.tunnel.clone_from(&tunnel.info.id);
     accept.rtt_us = tunnel.rtt_us();
+    let own_timeout = context.quic.outage_timeout_seconds();
+    accept.outage_timeout_seconds = match accept.outage_timeout_seconds {
+        // A gateway of 0.4.0 does not state its timeout.
+        0 => own_timeout,
+        of_peer => of_peer.min(own_timeout),
+    };
     accept.local_gateway = context.name.to_string();
     let remote = SpiffeId::system(&tunnel.info.trust_domain, "gateway");
     accept.gateway_identity = remote.map_or_else(|_| String::new(), |identity| identity.to_string());

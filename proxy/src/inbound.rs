@@ -35,7 +35,6 @@ use isthmus_runtime::{
 };
 use isthmus_wire::{
     frame::{self, Kind},
-    movable::ALPN_OFFER,
     tunnel::Metadata,
 };
 use rustls::server::Acceptor;
@@ -173,9 +172,9 @@ async fn read_hello(worker: &Worker, stream: TcpStream) -> std::io::Result<Optio
         return moves::pass_on(worker, stream).await.map(|()| None);
     }
     let started = LazyConfigAcceptor::new(Acceptor::default(), ReadAhead::new(stream)).await?;
-    let is_offered = started.client_hello().alpn().is_some_and(|mut names| names.any(|name| name == ALPN_OFFER));
-    let kept = &worker.shared.connector.kept_bytes;
-    let channel = if is_offered { Channel::agree(started.io, kept.clone()) } else { Channel::Fixed(started.io) };
+    let hello = started.accepted.client_hello();
+    let is_offered = |wanted: &[u8]| hello.alpn().is_some_and(|mut names| names.any(|name| name == wanted));
+    let channel = Channel::accept(started.io, &worker.shared.connector.kept_bytes, is_offered);
     Ok(Some(StartHandshake::from_parts(started.accepted, channel)))
 }
 

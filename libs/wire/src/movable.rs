@@ -15,3 +15,5 @@ pub use self::{
 /// A client adds this name to its ALPN protocols to offer a movable stream. A server never selects it, and agrees by
 /// sending [`FIRST_BYTE`] in place of a TLS record.
 pub const ALPN_OFFER: &[u8] = b"isthmus-movable/1";
+/// A client adds this name too, to offer version 2. A server agrees with [`Stream::agree_to_version_2`].
+pub const ALPN_OFFER_2: &[u8] = b"isthmus-movable/2";

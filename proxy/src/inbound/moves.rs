@@ -21,8 +21,8 @@ use crate::{
     worker::Worker,
 };
 
-/// How long a server without a leg waits. The client may notice the loss later, and then tries for 5 s.
-const REPAIR_WAIT: Duration = Duration::from_secs(10);
+/// A server without a leg waits this much longer than the outage timeout, because its client may notice the loss later.
+const REPAIR_MARGIN: Duration = Duration::from_secs(10);
 
 /// Starts the driver of a session, if its stream is movable.
 pub(super) fn start(worker: &Worker, session: &mut Session) {
@@ -54,7 +54,8 @@ async fn take_legs(driver: &Driver, registration: &Registration) {
     loop {
         let given_up = async {
             driver.leg_lost().await;
-            tokio::time::sleep_until(*deadline.get_or_insert_with(|| Instant::now() + REPAIR_WAIT)).await;
+            let patience = driver.stream().outage_timeout().unwrap_or_default() + REPAIR_MARGIN;
+            tokio::time::sleep_until(*deadline.get_or_insert_with(|| Instant::now() + patience)).await;
         };
         let arrival = tokio::select! {
             biased;

@@ -25,7 +25,7 @@ use isthmus_runtime::{
 };
 use isthmus_wire::{
     frame::{self, Kind},
-    movable::ALPN_OFFER,
+    movable::{ALPN_OFFER, ALPN_OFFER_2},
     tunnel::{Accept, Header, Metadata, OpenResponse, Reason, Refuse, open_response},
 };
 use parking_lot::Mutex;
@@ -261,7 +261,7 @@ impl Connector {
     ) -> Result<(TunnelledStream, ReceivedPreface, Accept), ConnectError> {
         let gateway = to.gateway;
         let unreachable = |source| ConnectError::Unreachable { to: format!("the local gateway {gateway}"), source };
-        let alpn: Vec<_> = to.inner.alpn().iter().copied().chain([ALPN_OFFER]).collect();
+        let alpn: Vec<_> = to.inner.alpn().iter().copied().chain([ALPN_OFFER, ALPN_OFFER_2]).collect();
         let config = self.config(to.identities, &alpn);
         let header = self.sign_header(&to.header).ok_or(ConnectError::NoGateway)?;
         let connect_timeout = if to.header.last_resort { to.answer_timeout } else { GATEWAY_CONNECT_TIMEOUT };

@@ -5,18 +5,21 @@
 //! which acts whenever the session does not: it reads acknowledgements, finishes writes, and delivers the last bytes after
 //! the session is dropped.
 
+mod account;
 mod channel;
 mod driver;
-mod kept;
+mod inbox;
 mod registry;
+mod retention;
 mod state;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub(crate) use self::{
+    account::KeptBytes,
     channel::Channel,
     driver::{Driver, stream_key},
-    kept::KeptBytes,
     registry::{Arrival, Registration, Registry},
     state::Role,
 };

@@ -30,7 +30,10 @@ pub(crate) fn target() -> Target {
 
 fn leg_with(data: &[u8]) -> Vec<u8> {
     let mut stream = Stream::new(());
+    stream.agree_to_version_2();
+    stream.set_outage_timeout(std::time::Duration::from_secs(3));
     stream.send(data.to_vec());
+    stream.request_ack_within(1);
     stream.end();
     transmit(&mut stream)
 }
@@ -60,6 +63,7 @@ fn read(input: &[u8], size: usize) -> Option<Vec<u8>> {
         let mut bytes = chunk.to_vec();
         let length = stream.receive(&mut bytes).ok()?;
         data.extend(bytes.into_iter().take(length));
+        stream.request_ack_within(50);
         transmit(&mut stream);
     }
     assert_eq!(stream.received(), (before + data.len()) as u64);

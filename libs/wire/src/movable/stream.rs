@@ -1,6 +1,6 @@
 //! One end of a movable stream, as a state machine without I/O and without a clock.
 //!
-//! A sender never waits for acknowledgements, because they can be stuck behind data that nobody reads. It forgets its oldest
+//! In version 2, a sender waits for room in its window. Release 0.4.0 speaks version 1, in which a sender forgets its oldest
 //! bytes instead, and a repair that needs them is refused.
 
 mod leg;
@@ -10,6 +10,7 @@ mod record;
 mod send_buffer;
 #[cfg(test)]
 mod simulation;
+mod window;
 
 use std::ops::Range;
 
@@ -18,6 +19,7 @@ pub use self::{
     moves::{Move, Position},
     record::{FIRST_BYTE, Violation},
 };
+use crate::OUTAGE_TIMEOUT_SECONDS;
 
 /// So many received bytes are acknowledged without waiting for outgoing data.
 const ACK_AFTER: u64 = 256 << 10;
@@ -32,15 +34,32 @@ pub struct Stream<T> {
     is_broken: bool,
     is_peer_settled: bool,
     is_pinned: bool,
+    is_version_2: bool,
+    outage_seconds: u64,
     has_news: bool,
     awaits_pong: bool,
     owes_pong: bool,
 
     buffer: SendBuffer,
+    /// What the peer's acknowledgements have said. A repair tells what has arrived, which may be more.
+    read_by_peer: u64,
+    /// The end of the data for which an acknowledgement was last requested.
+    ack_requested_at: u64,
+    owes_ack_request: bool,
+    /// The end of the data that is sent again because the peer has skipped it.
+    resend_end: u64,
+    resend_window: u64,
+    /// True until the leg has said that its data goes on at an earlier offset.
+    has_rewound: bool,
     has_ended: bool,
     is_end_acknowledged: bool,
 
     received: u64,
+    /// The received bytes that wait for the reader.
+    unread: u64,
+    is_skipping: bool,
+    /// True if data was skipped, and has not been asked for again.
+    has_gap: bool,
     /// What the last acknowledgement has said.
     reported: u64,
     received_at_tick: u64,
@@ -61,13 +80,24 @@ impl<T> Stream<T> {
             is_broken: false,
             is_peer_settled: true,
             is_pinned: false,
+            is_version_2: false,
+            outage_seconds: OUTAGE_TIMEOUT_SECONDS.into(),
             has_news: false,
             awaits_pong: false,
             owes_pong: false,
             buffer: SendBuffer::default(),
+            read_by_peer: 0,
+            ack_requested_at: 0,
+            owes_ack_request: false,
+            resend_end: 0,
+            resend_window: window::RESEND_WINDOW,
+            has_rewound: false,
             has_ended: false,
             is_end_acknowledged: false,
             received: 0,
+            unread: 0,
+            is_skipping: false,
+            has_gap: false,
             reported: 0,
             received_at_tick: 0,
             ack_at: ACK_AFTER,
@@ -168,11 +198,13 @@ impl<T> Stream<T> {
         let has_data = self.buffer.next < self.buffer.end;
         let acknowledges = if has_data { self.owes_ack() } else { self.is_ack_due() };
         let acknowledges_end = self.has_peer_ended && !self.is_pinned && (has_data || !self.delays_end_ack());
+        let is_resending = self.is_resending();
+        let may_send = !self.is_resend_window_full();
         let Some(leg) = self.current.as_mut().filter(|leg| leg.has_room()) else { return };
         if acknowledges {
-            leg.queue(Record::Ack(self.received));
-            self.reported = self.received;
-            self.ack_at = self.received + ACK_AFTER;
+            self.reported = self.received - self.unread;
+            self.ack_at = self.reported + ACK_AFTER;
+            leg.queue(Record::Ack(self.reported));
         }
         if std::mem::take(&mut self.owes_pong) {
             leg.queue(Record::Pong);
@@ -180,8 +212,21 @@ impl<T> Stream<T> {
         if acknowledges_end && !std::mem::replace(&mut leg.has_sent_end_ack, true) {
             leg.queue(Record::EndAck);
         }
-        if let Some(chunk) = self.buffer.take() {
+        if !self.is_skipping && std::mem::take(&mut self.has_gap) {
+            leg.queue(Record::Resend(self.received));
+        }
+        if std::mem::take(&mut self.has_rewound) {
+            leg.queue(Record::Start(self.buffer.next));
+            leg.has_sent_end = false;
+        }
+        if may_send && let Some(chunk) = self.buffer.take() {
             leg.queue_data(chunk);
+            if is_resending {
+                leg.queue(Record::AckRequest);
+            }
+        }
+        if self.buffer.next == self.buffer.end && std::mem::take(&mut self.owes_ack_request) {
+            leg.queue(Record::AckRequest);
         }
         let is_at_end = self.has_ended && self.buffer.next == self.buffer.end;
         if is_at_end && !std::mem::replace(&mut leg.has_sent_end, true) {
@@ -234,5 +279,8 @@ impl<T> Stream<T> {
     pub fn clear(&mut self) {
         self.drop_legs();
         self.buffer = SendBuffer::default();
+        self.read_by_peer = 0;
+        self.ack_requested_at = 0;
+        self.resend_end = 0;
     }
 }

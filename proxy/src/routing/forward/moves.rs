@@ -34,8 +34,9 @@ use crate::{
     worker::{Worker, close_reason::CloseReason},
 };
 
-/// A lost leg is replaced within this time after its last sign of life, or the stream is reset.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+/// A lost leg is replaced within the outage timeout and this time after its last sign of life, or the stream is reset. After
+/// an outage, a restarted gateway first has to dial its tunnels.
+const REPAIR_MARGIN: Duration = Duration::from_secs(5);
 /// The shortest and the longest pause after an attempt that has failed.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
@@ -71,6 +72,10 @@ pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &F
         isthmus_http::task::spawn(async move { driver.run(pin!(std::future::pending::<()>())).await });
         return CurrentPath::new(leg, false);
     };
+    // Gateways of 0.4.0 do not state their timeout, so the default applies.
+    if first.accept.outage_timeout_seconds > 0 {
+        driver.set_outage_timeout(Duration::from_secs(first.accept.outage_timeout_seconds.into()));
+    }
     let path = CurrentPath::new(leg, true);
     let mut mover = Mover {
         worker: Rc::clone(worker),
@@ -191,12 +196,13 @@ impl Mover {
     /// Returns when the stream has moved, or has no reason to move any more.
     async fn relocate(&mut self, driver: &Driver) -> Result<(), LegError> {
         let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
+        let patience = driver.stream().outage_timeout().unwrap_or_default() + REPAIR_MARGIN;
         let mut silent_since = None;
         let mut failed = None;
         while let Some(reason) = self.reason(driver) {
             silent_since = (reason != Reason::Drain).then(|| silent_since.unwrap_or_else(Instant::now));
             // A leg that is only silent may recover, and its gateway decides how long it waits.
-            let deadline = silent_since.filter(|_| reason == Reason::Loss).map(|since| since + REPAIR_TIMEOUT);
+            let deadline = silent_since.filter(|_| reason == Reason::Loss).map(|since| since + patience);
             let Some(gateway) = self.gateway(reason, failed) else {
                 let has_news = || self.reason(driver) != Some(reason) || self.gateway(reason, None).is_some();
                 let news = self.worker.shared.path_updates.wait_until(has_news);

@@ -9,15 +9,15 @@ use std::{
 };
 
 use isthmus_http::Transport;
-use isthmus_wire::movable::FIRST_BYTE;
+use isthmus_wire::movable::{ALPN_OFFER, ALPN_OFFER_2, FIRST_BYTE};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
 
 use super::{
+    account::KeptBytes,
     driver::Driver,
-    kept::KeptBytes,
     state::{Role, State},
 };
 use crate::upstream::preface::Layer;
@@ -44,9 +44,16 @@ impl Drop for Handle {
 }
 
 impl<S: Transport + 'static> Channel<S> {
-    /// Returns the channel of a server that has read a ClientHello with the offer.
-    pub(crate) fn agree(socket: S, kept: KeptBytes) -> Self {
-        Self::Opening(Box::new(State::new(Box::new(socket), kept)))
+    /// Returns the channel of a server. `is_offered` tells whether the ClientHello has a protocol.
+    pub(crate) fn accept(socket: S, kept: &KeptBytes, is_offered: impl Fn(&[u8]) -> bool) -> Self {
+        if !is_offered(ALPN_OFFER) {
+            return Self::Fixed(socket);
+        }
+        let mut state = State::new(Box::new(socket), kept.clone());
+        if is_offered(ALPN_OFFER_2) {
+            state.stream.agree_to_version_2();
+        }
+        Self::Opening(Box::new(state))
     }
 
     /// Returns the driver of a movable stream, which the caller must run. From now on [`Transport::tcp`] has no socket.

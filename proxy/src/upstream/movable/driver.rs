@@ -78,6 +78,11 @@ impl Driver {
         self.0.borrow_mut().stream.pin();
     }
 
+    /// Tells the server how long this client waits for a repair.
+    pub(crate) fn set_outage_timeout(&self, timeout: Duration) {
+        self.0.borrow_mut().stream.set_outage_timeout(timeout);
+    }
+
     /// Asks the peer for a sign of life.
     pub(crate) fn ping(&self) {
         let state = &mut *self.0.borrow_mut();

@@ -3,26 +3,27 @@
 //! A socket wakes only the task that has polled it last. Writes always leave the driver's waker. Reads leave that of the
 //! session, and the driver takes over at its next tick, in case the session has stopped reading.
 
+mod write;
+
 use std::{
-    io::{self, IoSlice},
+    io,
     pin::Pin,
     task::{Context, Poll, Waker, ready},
 };
 
 use isthmus_http::Transport;
 use isthmus_wire::movable::{Stream, Violation};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 
-use super::kept::{Account, KeptBytes};
+use super::{
+    account::KeptBytes,
+    inbox::{Inbox, READ_SIZE},
+    retention::Retention,
+    window::Window,
+};
 
-/// How far the driver reads ahead of the session, to reach the records behind a few unread bytes.
-const INBOX_SIZE: usize = 4 << 10;
 /// How far a broken leg is read, because its last bytes often say why the peer has left.
 const LAST_BYTES: usize = 256 << 10;
-/// Each time a stream keeps this much more, its driver looks for acknowledgements.
-const ACK_LOOKUP_STEP: usize = 1 << 20;
-/// The most bytes that wait for the next write. More would fill many packets anyway.
-const MAX_HELD: usize = 16 << 10;
 
 /// What an end of a stream does when it loses its leg.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,9 +50,11 @@ pub(crate) struct State {
     pub(super) stream: Stream<Box<dyn Transport>>,
     pub(super) role: Role,
     phase: Phase,
-    account: Account,
-    /// Data that the driver has read.
-    inbox: Vec<u8>,
+    window: Window,
+    /// True while a write of the session waits for room in the window.
+    awaits_window: bool,
+    retention: Retention,
+    inbox: Inbox,
     /// A write that waits for what the session does next, so that both pass the gateways in one packet.
     held: Vec<u8>,
     /// True from [`Transport::expect_more`] until the held bytes are sent.
@@ -75,8 +78,10 @@ impl State {
             stream: Stream::new(leg),
             role: Role::Opening,
             phase: Phase::Open,
-            account: Account::new(kept),
-            inbox: Vec::new(),
+            window: Window::new(kept.in_windows),
+            awaits_window: false,
+            retention: Retention::new(kept.without_window),
+            inbox: Inbox::new(kept.read_ahead),
             held: Vec::new(),
             expects_more: false,
             driver: Waker::noop().clone(),
@@ -95,7 +100,12 @@ impl State {
     }
 
     fn is_stalled(&self) -> bool {
-        self.inbox.len() >= INBOX_SIZE
+        self.inbox.len() >= READ_SIZE
+    }
+
+    /// Returns true if nothing more is sent until an acknowledgement has been read.
+    fn awaits_ack(&self) -> bool {
+        self.awaits_window || self.stream.is_resending()
     }
 
     pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
@@ -110,31 +120,54 @@ impl State {
         let before = to.filled().len();
         while to.filled().len() == before && to.remaining() > 0 {
             if !self.inbox.is_empty() {
-                let rest = self.inbox.split_off(to.remaining().min(self.inbox.len()));
-                to.put_slice(&std::mem::replace(&mut self.inbox, rest));
+                self.read_inbox(to);
             } else if self.stream.has_peer_ended() {
                 break;
             } else if !self.is_open() {
                 return Poll::Ready(Err(lost()));
-            } else if self.poll_leg(cx, to).is_pending() {
+            } else if let Poll::Ready(result) = self.poll_socket(cx, to) {
+                self.on_read(&result);
+            } else {
                 self.reader.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
                 return Poll::Pending;
             }
         }
+        // The session may not read again before its write has finished, and the socket has no waker now.
+        if self.awaits_ack() {
+            self.driver.wake_by_ref();
+        }
         Poll::Ready(Ok(()))
     }
 
-    /// Reads once, and acts on what has arrived. That need not be data.
-    fn poll_leg(&mut self, cx: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<()> {
-        match ready!(self.poll_socket(cx, to)) {
+    fn read_inbox(&mut self, to: &mut ReadBuf<'_>) {
+        let had_unread = self.inbox.unread() > 0;
+        self.inbox.read(to);
+        if had_unread {
+            self.stream.set_unread(self.inbox.unread());
+            self.transmit();
+        }
+    }
+
+    /// Reads once into the inbox, and returns the number of bytes on the wire.
+    fn poll_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut buffer = [0; READ_SIZE];
+        let mut read = ReadBuf::new(&mut buffer);
+        let polled = self.poll_socket(cx, &mut read);
+        self.inbox.push(read.filled());
+        self.stream.set_unread(self.inbox.unread());
+        polled
+    }
+
+    /// Acts on what has arrived. That need not be data.
+    fn on_read(&mut self, result: &io::Result<usize>) {
+        match result {
             Ok(0) if self.is_end_of_client() => self.close(),
             Ok(0) | Err(_) => self.lose_leg(),
             Ok(_) if self.stream.is_over() => self.close(),
             Ok(_) if self.stream.take_news() => self.driver.wake_by_ref(),
             Ok(_) if self.stream.is_ack_due() => self.transmit(),
-            Ok(_) => self.account.set(self.stream.memory()),
+            Ok(_) => self.update_window(),
         }
-        Poll::Ready(())
     }
 
     /// Gateways reset a leg that they lose, so an orderly end means that the client's proxy is gone. That does not hold on a
@@ -158,116 +191,16 @@ impl State {
         Poll::Ready(Ok(length))
     }
 
-    pub(super) fn poll_write(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        // The first record of the leg travels with the first data.
-        if self.has_sent() {
-            ready!(self.poll_written(cx));
-        }
-        let length: usize = slices.iter().map(|slice| slice.len()).sum();
-        match self.phase {
-            Phase::Open if !self.stream.has_ended() => self.write(slices, length),
-            Phase::PeerLeft { has_written: false } => self.phase = Phase::PeerLeft { has_written: true },
-            Phase::Open | Phase::PeerLeft { .. } => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
-            Phase::Failed => return Poll::Ready(Err(lost())),
-        }
-        Poll::Ready(Ok(length))
-    }
-
-    fn write(&mut self, slices: &[IoSlice<'_>], length: usize) {
-        let is_first = !self.has_sent() && self.held.is_empty();
-        self.held.reserve_exact(length);
-        slices.iter().for_each(|slice| self.held.extend_from_slice(slice));
-        match self.role {
-            // A client's first write ends its handshake, and its metadata follows at once.
-            Role::Opening if is_first => {}
-            // If nothing follows after all, the driver sends these bytes.
-            _ if self.expects_more && self.held.len() <= MAX_HELD => self.driver.wake_by_ref(),
-            _ => {
-                self.send_held();
-                self.transmit();
-            }
-        }
-    }
-
-    fn has_sent(&self) -> bool {
-        self.stream.unacknowledged().end > 0
-    }
-
-    fn send_held(&mut self) {
-        self.expects_more = false;
-        let before = self.stream.memory();
-        self.stream.send(std::mem::take(&mut self.held));
-        if self.stream.memory() / ACK_LOOKUP_STEP > before / ACK_LOOKUP_STEP {
-            self.driver.wake_by_ref();
-        }
-    }
-
-    pub(super) fn poll_flush(&mut self, cx: &Context<'_>) -> Poll<()> {
-        // TLS flushes each step of its handshake. The next read or write sends it, or else the driver when it starts.
-        if self.role == Role::Opening && !self.has_sent() {
-            return Poll::Ready(());
-        }
-        if !self.expects_more {
-            self.send_held();
-        }
-        self.poll_written(cx)
-    }
-
-    /// Waits until a socket has all sent bytes. As with TCP, only the next write or read reports a failure.
-    fn poll_written(&mut self, cx: &Context<'_>) -> Poll<()> {
-        if self.stream.is_flushed() {
-            return Poll::Ready(());
-        }
-        self.transmit();
-        if self.stream.is_flushed() || !self.is_open() {
-            return Poll::Ready(());
-        }
-        self.writer = Some(cx.waker().clone());
-        Poll::Pending
-    }
-
-    pub(super) fn poll_shutdown(&mut self, cx: &Context<'_>) -> Poll<io::Result<()>> {
-        self.send_held();
-        self.stream.end();
-        ready!(self.poll_written(cx));
-        Poll::Ready(if self.phase == Phase::Failed { Err(lost()) } else { Ok(()) })
-    }
-
-    fn write_legs(&mut self) -> io::Result<()> {
-        let mut cx = Context::from_waker(&self.driver);
-        self.stream.transmit(|leg, parts| match Pin::new(leg).poll_write_vectored(&mut cx, &parts.map(IoSlice::new)) {
-            Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
-            Poll::Ready(written) => written,
-            Poll::Pending => Ok(0),
-        })
-    }
-
-    fn transmit(&mut self) {
-        if self.write_legs().is_err() {
-            self.read_last_bytes();
-            self.lose_leg();
-        }
-        if let Some(limit) = self.account.limit(self.stream.memory(), self.stream.unacknowledged()) {
-            self.stream.forget_beyond(limit);
-        }
-        self.account.set(self.stream.memory());
-        if let Some(writer) = self.writer.take_if(|_| self.stream.is_flushed()) {
-            writer.wake();
-        }
-    }
-
     /// Does for the driver all that is possible without the session.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.send_held();
-        let mut buffer = [0; INBOX_SIZE];
-        while !self.is_stalled() {
-            let mut read = ReadBuf::new(&mut buffer);
-            let at = self.inbox.len();
-            if self.poll_leg(cx, &mut read).is_pending() {
-                break;
+        while !self.is_stalled() || self.awaits_ack() {
+            // Waiting for memory could take for ever: a server that echoes reads only once its write has finished.
+            if self.inbox.is_full() {
+                self.stream.skip_data();
             }
-            // If the leg broke while this data was acknowledged, its last bytes are in the inbox already.
-            self.inbox.splice(at..at, read.filled().iter().copied());
+            let Poll::Ready(result) = self.poll_ahead(cx) else { break };
+            self.on_read(&result);
         }
         self.transmit();
         let is_acknowledged = self.stream.is_delivered() && !self.stream.is_pinned();
@@ -282,7 +215,8 @@ impl State {
 
     pub(super) fn needs_tick(&self) -> bool {
         let owes_ack = self.stream.owes_ack() || self.stream.delays_end_ack();
-        self.was_read || self.is_released || self.is_stalled() || owes_ack || !self.stream.is_settled()
+        let is_in_use = self.was_read || self.writer.is_some();
+        is_in_use || self.is_released || self.is_stalled() || owes_ack || !self.stream.is_settled()
     }
 
     pub(super) fn tick(&mut self) {
@@ -291,6 +225,7 @@ impl State {
             return self.close();
         }
         self.stream.tick();
+        self.window.tick(self.stream.unacknowledged().start, self.writer.is_some());
         // No read finds the reset of a leg that is not being read, and the peer waits only so long for a repair.
         let has_unread_leg = self.is_stalled() || !self.stream.is_settled();
         if has_unread_leg && !self.stream.is_pinned() && self.stream.legs().any(|leg| leg.take_error().is_some()) {
@@ -301,13 +236,8 @@ impl State {
 
     #[cold]
     fn read_last_bytes(&mut self) {
-        let mut buffer = [0; INBOX_SIZE];
         while self.inbox.len() < LAST_BYTES {
-            let mut read = ReadBuf::new(&mut buffer);
-            let Poll::Ready(Ok(1..)) = self.poll_socket(&mut Context::from_waker(Waker::noop()), &mut read) else {
-                return;
-            };
-            self.inbox.extend_from_slice(read.filled());
+            let Poll::Ready(Ok(1..)) = self.poll_ahead(&mut Context::from_waker(Waker::noop())) else { return };
         }
     }
 
@@ -355,7 +285,8 @@ impl State {
         // Without this record, a server sees the end of the leg, and a client is refused its repair.
         let _ = self.write_legs();
         self.stream.clear();
-        self.account.set(0);
+        self.window.account.set(0);
+        self.retention.account.set(0);
         self.reader.take().into_iter().chain(self.writer.take()).for_each(Waker::wake);
         self.driver.wake_by_ref();
     }

@@ -1,16 +1,16 @@
 //! Both ends of a stream with their drivers, on pipes and in virtual time.
 
-use std::{future::pending, io::ErrorKind, pin::pin, rc::Rc, time::Duration};
+use std::{future::pending, io::ErrorKind, pin::pin, rc::Rc, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use isthmus_http::{Transport, task::spawn};
-use isthmus_wire::movable::{Move, Position, StreamKey};
+use isthmus_wire::movable::{ALPN_OFFER, Move, Position, StreamKey};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     task::LocalSet,
     time::{sleep, timeout},
 };
 
-use super::{Channel, Driver, KeptBytes, Registry, Role};
+use super::{Channel, Driver, KeptBytes, Registry, Role, window::FLOOR};
 
 struct End {
     channel: Channel<DuplexStream>,
@@ -18,7 +18,12 @@ struct End {
 }
 
 fn start(socket: DuplexStream, role: Role) -> End {
-    let mut channel = Channel::agree(socket, KeptBytes::default());
+    start_in(&KeptBytes::default(), socket, role)
+}
+
+/// Only a server announces version 2.
+fn start_in(workload: &KeptBytes, socket: DuplexStream, role: Role) -> End {
+    let mut channel = Channel::accept(socket, workload, |name| role == Role::Server || name == ALPN_OFFER);
     let driver = Rc::new(channel.start(role).unwrap());
     let running = Rc::clone(&driver);
     spawn(async move { running.run(pin!(pending::<()>())).await });
@@ -65,6 +70,80 @@ async fn the_last_bytes_of_a_dropped_session_arrive_through_moves() {
         assert!(received == sent);
         sleep(Duration::from_millis(1)).await;
         assert_eq!([&client.driver, &server.driver].map(Rc::strong_count), [1, 1], "both tasks have ended");
+    })
+    .await;
+}
+
+/// Returns a workload whose other streams hold all its memory.
+fn exhausted() -> KeptBytes {
+    let workload = KeptBytes::default();
+    workload.in_windows.store(1 << 30, Relaxed);
+    workload.read_ahead.store(1 << 30, Relaxed);
+    workload
+}
+
+/// Connects a client to a server in `workload`, by a leg that holds many small windows.
+fn connected_by_long_leg(workload: &KeptBytes) -> (End, End) {
+    let (near, far) = duplex(4 << 20);
+    (start(near, Role::Client), start_in(workload, far, Role::Server))
+}
+
+fn megabyte() -> Vec<u8> {
+    (0..1_u32 << 20).map(|index| (index % 251) as u8).collect()
+}
+
+async fn write_megabyte(mut to: impl tokio::io::AsyncWrite + Unpin) {
+    for record in megabyte().chunks(16 << 10) {
+        to.write_all(record).await.unwrap();
+    }
+    to.shutdown().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_reader_stops_its_sender_and_survives_a_repair_although_the_workload_has_no_memory() {
+    run(async {
+        let (mut client, server) = connected_by_long_leg(&exhausted());
+        spawn(write_megabyte(server.channel));
+        sleep(Duration::from_secs(5)).await;
+        assert!(server.driver.stream().carried() < FLOOR as u64);
+        change_leg(&client.driver, &server.driver, 1, Move::Repair);
+        let mut received = vec![];
+        let reading = timeout(Duration::from_millis(1), client.channel.read_to_end(&mut received));
+        reading.await.expect("the sender waits for ticks").unwrap();
+        assert!(received == megabyte());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_echo_goes_on_while_its_acknowledgements_wait_behind_unread_data() {
+    run(async {
+        for read_ahead_by_others in [0, 1 << 30] {
+            let workload = exhausted();
+            workload.read_ahead.store(read_ahead_by_others, Relaxed);
+            let (client, server) = connected_by_long_leg(&workload);
+            spawn(async move {
+                let (mut from, mut to) = tokio::io::split(server.channel);
+                tokio::io::copy(&mut from, &mut to).await.unwrap();
+            });
+            let (mut from, to) = tokio::io::split(client.channel);
+            spawn(write_megabyte(to));
+            sleep(Duration::from_secs(5)).await;
+            assert!(workload.read_ahead.load(Relaxed) <= (1 << 30) + (8 << 10));
+            let mut received = vec![];
+            let reading = timeout(Duration::from_millis(1), from.read_to_end(&mut received));
+            reading.await.expect("the echo waits for ticks").unwrap();
+            assert!(received == megabyte());
+        }
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sender_does_not_wait_for_a_peer_of_version_1() {
+    run(async {
+        let (near, _far) = duplex(4 << 20);
+        write_megabyte(start_in(&exhausted(), near, Role::Client).channel).await;
     })
     .await;
 }
@@ -197,7 +276,7 @@ async fn a_handshake_that_is_larger_than_the_socket_is_sent_while_the_session_re
     run(async {
         let (near, far) = duplex(1000);
         let mut client = start(near, Role::Client);
-        let mut server = Channel::agree(far, KeptBytes::default());
+        let mut server = Channel::accept(far, &KeptBytes::default(), |_| true);
         spawn(async move {
             client.channel.read_exact(&mut [0; 5000]).await.unwrap();
             client.channel.write_u8(1).await.unwrap();

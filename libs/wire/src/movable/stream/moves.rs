@@ -81,12 +81,17 @@ impl<T> Stream<T> {
                 // The last acknowledgement and a ping may be lost with their leg.
                 self.awaits_pong = false;
                 self.reported = 0;
+                self.ack_at = 0;
+                // So may a request for an acknowledgement, for which a sender with a full window waits.
+                self.owes_ack_request = self.has_window();
             }
             Move::Handover => return Err(Violation("a handover begins before the last one has ended")),
             Move::Repair => return Err(Violation("the bytes for the repair are no longer kept")),
         }
         self.is_peer_settled = kind == Move::Repair;
         self.current = Some(Leg::new(io, number, self.buffer.next));
+        // The old leg may have been lost before it had delivered this record.
+        self.announce_outage_timeout();
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use super::{
     Stream,
     leg::Leg,
     record::{Item, Record, Violation},
+    window::MAX_OUTAGE_SECONDS,
 };
 
 impl<T> Stream<T> {
@@ -42,6 +43,11 @@ impl<T> Stream<T> {
             && let Some(item) = leg.decoder.next(bytes, &mut at)?
         {
             let offset = match (leg.offset, &item) {
+                // After skipped data, a leg may begin beyond what has arrived, and may begin again.
+                (_, Item::Record(Record::Start(offset))) if self.is_version_2 => {
+                    leg.offset = Some(*offset);
+                    continue;
+                }
                 (Some(offset), _) => offset,
                 (None, Item::Record(Record::Start(offset))) if *offset <= self.received => {
                     leg.offset = Some(*offset);
@@ -50,6 +56,11 @@ impl<T> Stream<T> {
                 (None, _) => return Err(Violation("a leg does not continue the stream")),
             };
             match item {
+                Item::Payload(range) if self.is_skipping || offset > self.received => {
+                    let end = offset + range.len() as u64;
+                    self.has_gap |= (offset..end).contains(&self.received);
+                    leg.offset = Some(end);
+                }
                 Item::Payload(range) => {
                     // A repair begins with bytes that may have arrived before.
                     let repeated = (self.received - offset).min(range.len() as u64) as usize;
@@ -65,13 +76,28 @@ impl<T> Stream<T> {
                     length += new;
                 }
                 Item::Record(Record::Data(_)) => {}
-                Item::Record(Record::Ack(received)) if received <= self.buffer.end => self.buffer.acknowledge(received),
+                Item::Record(Record::Ack(read)) if read <= self.buffer.end => {
+                    self.read_by_peer = self.read_by_peer.max(read);
+                    self.buffer.acknowledge(read);
+                    self.has_news |= self.buffer.next < self.resend_end;
+                }
+                Item::Record(Record::AckRequest) => self.ack_at = 0,
+                Item::Record(Record::Version2) => self.is_version_2 = true,
+                Item::Record(Record::OutageTimeout(seconds)) => self.outage_seconds = seconds.min(MAX_OUTAGE_SECONDS),
                 Item::Record(record) => {
                     self.has_news = true;
                     match record {
                         Record::End if offset == self.received => self.has_peer_ended = true,
+                        // The end comes again, behind the skipped data.
+                        Record::End if offset > self.received => {}
+                        Record::Resend(from) if self.is_version_2 && self.buffer.covers(from) => {
+                            self.buffer.rewind(from);
+                            self.resend_end = self.buffer.end;
+                            self.has_rewound = true;
+                        }
                         Record::EndAck if self.has_ended => {
                             self.is_end_acknowledged = true;
+                            self.read_by_peer = self.buffer.end;
                             self.buffer.acknowledge(self.buffer.end);
                         }
                         Record::Moved if at == bytes.len() => leg.has_peer_moved = true,
@@ -103,14 +129,14 @@ impl<T> Stream<T> {
         self.has_peer_ended
     }
 
-    /// Returns true if the peer keeps bytes that have arrived here.
+    /// Returns true if the peer keeps bytes that the reader has taken here.
     pub fn owes_ack(&self) -> bool {
-        self.reported < self.received && !self.has_peer_ended && !self.is_pinned
+        self.reported < self.received - self.unread && !self.has_peer_ended && !self.is_pinned
     }
 
     /// Returns true if [`Self::transmit`] would send an acknowledgement even without data.
     pub fn is_ack_due(&self) -> bool {
-        self.received >= self.ack_at && self.owes_ack()
+        self.received - self.unread >= self.ack_at && self.owes_ack()
     }
 
     /// Returns true if the acknowledgement of the peer's end waits for a tick. Usually it can travel with the own end.

@@ -13,7 +13,7 @@ pub struct Violation(pub &'static str);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Record {
-    /// The data on this leg begins at this offset of the stream.
+    /// The data on this leg begins at this offset of the stream. It comes again as the answer to [`Self::Resend`].
     Start(u64),
     /// So many bytes of data follow.
     Data(u64),
@@ -34,6 +34,14 @@ pub(super) enum Record {
     /// The sender wants a sign of life.
     Ping,
     Pong,
+    /// The server agrees to version 2. Only that version has this and the following records.
+    Version2,
+    /// The sender wants an acknowledgement as soon as the reader has the data before this record.
+    AckRequest,
+    /// The sender waits so many seconds for a repair.
+    OutageTimeout(u64),
+    /// The sender has skipped the data from this offset on, and wants it again.
+    Resend(u64),
 }
 
 impl Record {
@@ -51,6 +59,10 @@ impl Record {
             Self::Close => (8, 0),
             Self::Ping => (9, 0),
             Self::Pong => (10, 0),
+            Self::Version2 => (11, 0),
+            Self::AckRequest => (12, 0),
+            Self::OutageTimeout(seconds) => (13, seconds),
+            Self::Resend(offset) => (14, offset),
         };
         ((u64::from(FIRST_BYTE + kind) << NUMBER_BITS) | number).to_be_bytes()
     }
@@ -70,6 +82,10 @@ impl Record {
             8 => Self::Close,
             9 => Self::Ping,
             10 => Self::Pong,
+            11 => Self::Version2,
+            12 => Self::AckRequest,
+            13 => Self::OutageTimeout(number),
+            14 => Self::Resend(number),
             _ => return Err(Violation("a record is of an unknown kind")),
         })
     }

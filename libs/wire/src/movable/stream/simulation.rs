@@ -1,7 +1,7 @@
 //! Two ends, with legs that are cut at any byte, readers that stall, half-closes, and requests that are late or unanswered.
 //! `ISTHMUS_SEED=N` replays one run.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use super::{Move, Position, Stream};
 
@@ -9,6 +9,7 @@ const CLIENT: usize = 0;
 const SERVER: usize = 1;
 /// The bytes that one direction of a leg holds.
 const CAPACITY: usize = 200;
+const MAX_WRITE: usize = 90;
 
 #[derive(Default)]
 struct Wire {
@@ -22,7 +23,15 @@ struct End {
     stream: Stream<usize>,
     sent: usize,
     read: usize,
+    /// The last of the read bytes, which were read ahead of a stalled reader.
+    unread: usize,
     is_stalled: bool,
+}
+
+impl End {
+    fn waits_within(&self, window: usize) -> bool {
+        self.stream.has_window() && self.stream.outstanding() >= window
+    }
 }
 
 struct World {
@@ -37,7 +46,10 @@ struct World {
     awaited: Option<usize>,
     response: Option<(usize, Move, u64)>,
     memory: usize,
+    /// Beyond so many unread bytes, an end skips data.
+    max_unread: usize,
     has_faults: bool,
+    has_ticks: bool,
     is_reset: bool,
     moves: usize,
 }
@@ -50,7 +62,7 @@ impl World {
     fn new(seed: u64, memory: usize, has_faults: bool) -> Self {
         Self {
             random: seed,
-            ends: [(); 2].map(|()| End { stream: Stream::new(0), sent: 0, read: 0, is_stalled: false }),
+            ends: [(); 2].map(|()| End { stream: Stream::new(0), sent: 0, read: 0, unread: 0, is_stalled: false }),
             wires: vec![Wire::default()],
             dropped: vec![],
             requests: vec![],
@@ -58,10 +70,22 @@ impl World {
             awaited: None,
             response: None,
             memory,
+            max_unread: 0,
             has_faults,
+            has_ticks: true,
             is_reset: false,
             moves: 0,
         }
+    }
+
+    /// Returns ends that have agreed to version 2, as they have after the TLS handshake.
+    fn with_window(seed: u64, window: usize) -> Self {
+        let mut world = Self::new(seed, window, true);
+        world.ends.iter_mut().for_each(|end| end.stream.resend_window = 50);
+        world.max_unread = world.below(2 * window);
+        world.ends[SERVER].stream.agree_to_version_2();
+        world.run_until("both agree", |end, _| end.stream.has_window());
+        world
     }
 
     fn below(&mut self, limit: usize) -> usize {
@@ -70,14 +94,18 @@ impl World {
     }
 
     fn send(&mut self, side: usize) {
-        let length = 1 + self.below(90);
+        let length = 1 + self.below(MAX_WRITE);
         let end = &mut self.ends[side];
-        if end.stream.is_flushed() && !end.stream.has_ended() {
-            end.stream.forget_beyond(self.memory);
-            assert!(end.stream.memory() <= self.memory);
-            end.stream.send((end.sent..end.sent + length).map(|offset| byte(side, offset)).collect());
-            end.sent += length;
+        if !end.stream.is_flushed() || end.stream.has_ended() || end.waits_within(self.memory) {
+            return;
         }
+        if !end.stream.has_window() {
+            end.stream.forget_beyond(self.memory);
+        }
+        assert!(end.stream.memory() <= self.memory);
+        end.stream.send((end.sent..end.sent + length).map(|offset| byte(side, offset)).collect());
+        end.stream.request_ack_within(self.memory);
+        end.sent += length;
     }
 
     fn transmit(&mut self, side: usize) {
@@ -102,7 +130,12 @@ impl World {
     fn read(&mut self, side: usize) {
         let limit = 1 + self.below(120);
         let end = &mut self.ends[side];
-        let Some(wire) = end.stream.source().filter(|_| !end.is_stalled) else { return };
+        if !end.is_stalled {
+            end.unread = 0;
+            end.stream.set_unread(0);
+        }
+        let reads = !end.is_stalled || end.waits_within(self.memory) || end.stream.is_resending();
+        let Some(wire) = end.stream.source().filter(|_| reads) else { return };
         let wire = &mut self.wires[*wire];
         let queue = &mut wire.queues[side];
         if queue.is_empty() && wire.is_cut {
@@ -113,6 +146,14 @@ impl World {
         for got in &bytes[..length] {
             assert_eq!(*got, byte(1 - side, end.read), "at offset {}", end.read);
             end.read += 1;
+        }
+        if end.is_stalled {
+            end.unread += length;
+            end.stream.set_unread(end.unread);
+            assert!(end.unread < self.memory + MAX_WRITE, "more than the peer's window is read ahead");
+            if end.unread > self.max_unread {
+                end.stream.skip_data();
+            }
         }
         if end.stream.has_peer_ended() {
             let peer = &self.ends[1 - side];
@@ -188,7 +229,8 @@ impl World {
             9 if !self.requests.is_empty() => self.respond(),
             10 => self.take_response(),
             11 if self.below(8) == 0 => std::mem::take(&mut self.dropped).into_iter().for_each(|wire| self.cut(wire)),
-            _ => self.ends[side].stream.tick(),
+            _ if self.has_ticks => self.ends[side].stream.tick(),
+            _ => {}
         }
     }
 
@@ -235,12 +277,12 @@ impl World {
 }
 
 /// Returns the seeds whose streams were reset.
-fn simulate(memory: usize, has_faults: bool) -> Vec<u64> {
+fn simulate(world_of: impl Fn(u64) -> World) -> Vec<u64> {
     let only = std::env::var("ISTHMUS_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
     let mut reset = vec![];
     let mut moves = 0;
     for seed in only.map_or(0..500, |seed| seed..seed + 1) {
-        let mut world = World::new(seed, memory, has_faults);
+        let mut world = world_of(seed);
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.run()));
         assert!(result.is_ok(), "replay with ISTHMUS_SEED={seed}");
         reset.extend(world.is_reset.then_some(seed));
@@ -252,17 +294,70 @@ fn simulate(memory: usize, has_faults: bool) -> Vec<u64> {
 
 #[test]
 fn every_byte_arrives_once_and_in_order_whatever_happens_to_the_legs() {
-    assert_eq!(simulate(usize::MAX, true), [0_u64; 0]);
+    assert_eq!(simulate(|seed| World::new(seed, usize::MAX, true)), [0_u64; 0]);
 }
 
 #[test]
 fn handovers_need_no_kept_bytes() {
-    assert_eq!(simulate(0, false), [0_u64; 0]);
+    assert_eq!(simulate(|seed| World::new(seed, 0, false)), [0_u64; 0]);
 }
 
 #[test]
 fn a_stream_that_has_forgotten_too_much_is_reset_and_never_damaged() {
-    assert!(!simulate(400, true).is_empty());
+    assert!(!simulate(|seed| World::new(seed, 400, true)).is_empty());
+}
+
+#[test]
+fn a_stream_with_a_window_is_never_reset_however_small_the_window_is() {
+    assert_eq!(simulate(|seed| World::with_window(seed, 1 + seed as usize)), [0_u64; 0]);
+}
+
+#[test]
+fn a_window_opens_without_ticks_through_repairs_while_the_other_direction_is_not_read() {
+    for seed in 0..50 {
+        let mut world = World::with_window(seed, 1 + 20 * seed as usize);
+        world.has_ticks = false;
+        world.ends[CLIENT].is_stalled = true;
+        for step in 0..20_000 {
+            if step % 500 == 0 {
+                world.request(Move::Repair);
+            }
+            world.send(step % 2);
+            world.progress();
+        }
+        assert!(world.ends[SERVER].read > 10_000, "seed {seed}: {} bytes", world.ends[SERVER].read);
+    }
+}
+
+#[test]
+fn skipped_data_arrives_without_a_repair_and_across_handovers() {
+    let world_of = |seed| World { has_faults: false, max_unread: 0, ..World::with_window(seed, 1 + seed as usize) };
+    assert_eq!(simulate(world_of), [0_u64; 0]);
+}
+
+#[test]
+fn the_outage_timeout_reaches_a_server_of_version_2_also_if_its_first_leg_is_lost() {
+    let timeout = Duration::from_secs(600);
+    let mut world = World::with_window(0, 100);
+    world.ends[CLIENT].stream.set_outage_timeout(timeout);
+    world.cut(0);
+    world.run_until("both know it", |end, _| end.stream.outage_timeout() == Some(timeout));
+    assert!(!world.is_reset);
+}
+
+#[test]
+fn a_peer_of_version_1_gets_no_record_that_it_does_not_know() {
+    let mut stream = Stream::new(());
+    stream.set_outage_timeout(Duration::from_secs(600));
+    stream.send(vec![7]);
+    stream.request_ack_within(1);
+    let mut written = vec![];
+    let result = stream.transmit(|(), parts| {
+        written.extend(parts.concat());
+        Ok::<usize, ()>(parts.concat().len())
+    });
+    assert_eq!(result, Ok(()));
+    assert_eq!(written, [0xB0, 0, 0, 0, 0, 0, 0, 0, 0xB1, 0, 0, 0, 0, 0, 0, 1, 7]);
 }
 
 #[test]
