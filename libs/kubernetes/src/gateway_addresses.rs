@@ -32,10 +32,15 @@ const MAX_NODES: usize = 5;
 /// Returns the gateways that are ready or draining; a draining one serves its tunnels until it ends. If there is none,
 /// returns all gateways: an empty list would disconnect the cluster.
 pub(crate) fn usable_gateways<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a Pod> {
-    let of_namespace = cache.pods_in(namespace).map(|(_, pod)| pod);
-    let all: Vec<_> = of_namespace.filter(|pod| is_gateway(|name| pod.labels.get(name).cloned())).collect();
+    let all = all_gateways(cache, namespace);
     let usable: Vec<_> = all.iter().copied().filter(|pod| pod.state != EndpointState::Unready).collect();
     if usable.is_empty() { all } else { usable }
+}
+
+/// Returns the pods of the gateways, in any state.
+pub(crate) fn all_gateways<'a>(cache: &'a Cache, namespace: &'a str) -> Vec<&'a Pod> {
+    let of_namespace = cache.pods_in(namespace).map(|(_, pod)| pod);
+    of_namespace.filter(|pod| is_gateway(|name| pod.labels.get(name).cloned())).collect()
 }
 
 /// The advertised addresses of the gateways in `namespace`.

@@ -250,7 +250,11 @@ fn control_replicas(cache: &Cache, namespace: &str) -> BTreeMap<String, IpAddr> 
 
 /// Returns the addresses of the usable gateways for local sidecars.
 fn local_gateways(cache: &Cache, namespace: &str) -> Vec<SocketAddr> {
-    let usable = gateway_addresses::usable_gateways(cache, namespace);
+    let mut usable = gateway_addresses::usable_gateways(cache, namespace);
+    // The old gateways leave once a new gateway has its tunnels, although a readiness gate may still hold its pod back.
+    if usable.iter().all(|pod| pod.state != EndpointState::Ready) {
+        usable = gateway_addresses::all_gateways(cache, namespace);
+    }
     let first: BTreeSet<_> = usable.into_iter().filter_map(|pod| pod.addresses.first()).collect();
     first.into_iter().map(|ip| SocketAddr::new(*ip, ports::GATEWAY_LOCAL)).collect()
 }
@@ -320,6 +324,13 @@ mod tests {
             texts(topology(&[ending, gateway("g-2", "10.0.0.2", "True")])),
             ["10.0.0.1:15444", "10.0.0.2:15444"]
         );
+    }
+
+    #[test]
+    fn sidecars_learn_of_an_unready_gateway_while_all_others_terminate() {
+        let mut ending = gateway("g-1", "10.0.0.1", "True");
+        ending.1["metadata"]["deletionTimestamp"] = "2026-11-27T10:00:00Z".into();
+        assert_eq!(topology(&[ending, gateway("g-2", "10.0.0.2", "False")]).gateways.len(), 2);
     }
 
     #[test]
