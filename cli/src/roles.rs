@@ -47,8 +47,11 @@ pub fn run(role: RoleCommand) -> Result<()> {
             let config = load_config::<isthmus_gateway::Config>(&file.config, load_yaml)?;
             process::prepare("gateway", config.common.log.as_deref())?;
             let runtime = Builder::new_multi_thread().worker_threads(GATEWAY_CONTROL_THREADS).enable_all().build()?;
-            let deadline = config.drain_deadline();
-            run_with_drain_deadline(runtime, deadline, async |drain| Ok(isthmus_gateway::run(config, drain).await?))
+            let handover_timeout = isthmus_gateway::handover::timeout_from_env();
+            let deadline = handover_timeout + config.drain_deadline();
+            run_with_drain_deadline(runtime, deadline, async |drain| {
+                Ok(isthmus_gateway::run::run_with_handover(config, drain, handover_timeout).await?)
+            })
         }
         RoleCommand::NodeAgent(file) => {
             let mut config = load_config::<isthmus_node::Config>(&file.config, load_yaml)?;

@@ -1,6 +1,9 @@
 //! What all parts of a gateway share.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use isthmus_mesh::name::ClusterName;
@@ -62,6 +65,8 @@ pub struct Context {
     pub metrics: Metrics,
     /// The drain of this process.
     pub drain: Drain,
+    /// When the gateway began to wait for its successors.
+    pub(crate) leaving_since: Arc<OnceLock<Instant>>,
     /// Refuses new streams late in a drain.
     pub drain_gate: Arc<DrainGate>,
     /// The threads that carry tunnels.

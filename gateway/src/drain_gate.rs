@@ -1,7 +1,8 @@
 //! Decides when a draining gateway refuses new streams.
 //!
 //! A draining gateway still accepts streams from peers that have no other tunnel yet. It refuses new streams once none
-//! has arrived for [`QUIET_PERIOD`] (500 ms), and after [`HANDOVER_TIMEOUT`] (5 s) at the latest.
+//! has arrived for [`QUIET_PERIOD`] (500 ms), and after [`HANDOVER_TIMEOUT`] (5 s) at the latest. The longer wait for a
+//! load balancer [precedes the drain](crate::handover).
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},

@@ -10,7 +10,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
-//! | [`drain_gate`], [`shutdown`] | its drain |
+//! | [`handover`], [`drain_gate`], [`shutdown`] | its wait for a successor, and its drain |
 //! | [`workers`] | the threads that carry tunnels and their streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
 //! | [`outbound`], [`open_stream`], [`path_updates`] | connections of local sidecars (15444/tcp) |
@@ -47,6 +47,7 @@ pub mod error;
 pub mod findings;
 pub mod flow;
 pub mod frame_reader;
+pub mod handover;
 pub mod hash_tables;
 pub mod headroom;
 pub mod inbound;

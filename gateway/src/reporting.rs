@@ -17,6 +17,7 @@ use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
     context::Context,
+    handover,
     metrics::gauge_value,
     path::{State, TunnelHealth},
     probes::Pace,
@@ -133,7 +134,8 @@ async fn receive_after(start: Instant, heartbeats: &mut mpsc::Receiver<Bytes>) -
     heartbeats.recv().await
 }
 
-/// Returns all paths, with a finding for each link on which lanes could relieve this gateway.
+/// Returns all paths, with a finding for each link on which lanes could relieve this gateway, or which keeps it from
+/// leaving.
 fn path_details(context: &Context, now: Instant) -> BTreeMap<ClusterName, PathDetails> {
     let mut paths = context.tunnels.path_details(now);
     if context.headroom.get() == Headroom::Busy {
@@ -141,6 +143,11 @@ fn path_details(context: &Context, now: Instant) -> BTreeMap<ClusterName, PathDe
             let message =
                 format!("a gateway of {} is short of CPU time for its traffic with {cluster}", context.cluster);
             path.findings.push(PathFinding { kind: "gatewayBusy".into(), message });
+        }
+    }
+    for (cluster, finding) in handover::findings(context, now) {
+        if let Some(path) = paths.get_mut(&cluster) {
+            path.findings.push(finding);
         }
     }
     paths

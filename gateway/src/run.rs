@@ -27,6 +27,7 @@ use crate::{
     edge,
     error::Error,
     flow::budget::Budget,
+    handover,
     hash_tables::HashTables,
     metrics::{Metrics, gauge_value},
     outbound,
@@ -140,6 +141,7 @@ impl Gateway {
                 transfers: Arc::default(),
                 metrics,
                 drain,
+                leaving_since: Arc::default(),
                 drain_gate: Arc::default(),
                 workers,
                 quic,
@@ -223,11 +225,24 @@ async fn wait_for_tunnels(tunnels: Tunnels, clusters: Vec<ClusterName>, readines
 /// # Errors
 /// [`Error`] if another process holds its addresses, or if it gets no certificate.
 pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
-    Box::pin(run_until_drained(config, drain))
+    run_with_handover(config, drain, Duration::ZERO)
 }
 
-async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
+/// As [`run()`], but once `drain` starts, the gateway first [waits for successors](handover) for up to
+/// `handover_timeout`. The grace period of `drain` must cover that time and the drain deadline.
+///
+/// # Errors
+/// As for [`run()`].
+pub fn run_with_handover(
+    config: Config,
+    drain: Drain,
+    handover_timeout: Duration,
+) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(config, drain, handover_timeout))
+}
+
+async fn run_until_drained(config: Config, drain: Drain, handover_timeout: Duration) -> Result<(), Error> {
     config.check()?;
     let common = &config.common;
     let admin = Admin::bind(common, "gateway")?;
@@ -246,7 +261,10 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     certificates.add_leaf(&identity);
     identity_ready.set_ready();
     let threads = Threads::start(config.workers()).map_err(Error::Threads)?;
-    let gateway = Gateway::bind(&config, PORTS, identity.clone(), metrics, drain.clone(), threads)?;
+    // A gateway that waits for successors starts to drain later than its process.
+    let waits = !handover_timeout.is_zero();
+    let gateway_drain = if waits { Drain::new() } else { drain.clone() };
+    let gateway = Gateway::bind(&config, PORTS, identity.clone(), metrics, gateway_drain, threads)?;
     let _ = context.set(gateway.context.clone());
     // The node is no key of the configuration file, because gateways of older releases would refuse that file.
     let node = std::env::var("NODE_NAME").unwrap_or_default();
@@ -269,6 +287,12 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
             }
         }
     });
+    let mut handover_task = JoinSet::new();
+    if waits {
+        let context = gateway.context.clone();
+        context.drain.close_after(config.drain_deadline());
+        handover_task.spawn(handover::follow_process(context, drain, handover_timeout, reporter.connected()));
+    }
     tracing::info!(tunnels = %gateway.tunnel, local = %gateway.local, "gateway up");
     gateway.serve(move |report| reporter.report(report)).await;
     feed_task.abort();

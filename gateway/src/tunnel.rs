@@ -8,6 +8,7 @@ pub mod outbox;
 mod quality;
 pub mod row;
 mod stream_counts;
+mod succession;
 pub mod traffic;
 
 use std::{
@@ -29,6 +30,7 @@ use self::{
     drain::DrainState,
     outbox::Outbox,
     quality::NOT_SUSPECTED,
+    succession::Succession,
     traffic::{Alarm, Traffic},
 };
 pub use self::{
@@ -150,10 +152,15 @@ pub struct Tunnel {
     pub(crate) is_peer_loss_free: AtomicBool,
     /// True unless the peer has said that it is busy or full.
     pub(crate) has_peer_room: AtomicBool,
+    /// True while its worker is short of CPU time: in this gateway, and in the peer.
+    pub(crate) is_worker_busy: AtomicBool,
+    pub(crate) is_peer_worker_busy: AtomicBool,
     /// True if new streams use another transport than this one.
     pub(crate) is_superseded: AtomicBool,
     /// True while the tunnel has been silent for so long that another one should be dialled.
     pub(crate) needs_replacement: watch::Sender<bool>,
+    /// What its gateways have told each other about leaving.
+    pub(crate) succession: Succession,
     /// When this gateway gave up the tunnel. It is closed after its last stream.
     retired_at: Mutex<Option<Instant>>,
     rtt_us: AtomicU64,
@@ -196,6 +203,8 @@ impl Tunnel {
             // A peer of version 1 never tells.
             is_peer_loss_free: AtomicBool::new(!peer.is_version_1()),
             has_peer_room: AtomicBool::new(true),
+            is_worker_busy: AtomicBool::new(false),
+            is_peer_worker_busy: AtomicBool::new(false),
             credits: Credits::new(info.dialled),
             datagrams: Datagrams::default(),
             rtt_us: AtomicU64::new(0),
@@ -212,6 +221,7 @@ impl Tunnel {
             is_peer_congested: AtomicBool::new(false),
             is_superseded: AtomicBool::new(false),
             needs_replacement: watch::Sender::new(false),
+            succession: Succession::new(now),
             retired_at: Mutex::default(),
             opened: AtomicUsize::new(0),
             accepted: AtomicUsize::new(0),

@@ -9,6 +9,7 @@ mod monitor;
 mod pick;
 mod plan;
 mod row;
+mod successors;
 mod transit;
 mod update;
 mod views;

@@ -146,6 +146,12 @@ gateway:
   hostPort: 15443
   # Passes packets to the kernel in batches (GSO). Turn it off if the network damages such packets.
   segmentationOffload: true
+  # The most seconds for which a terminating gateway serves before its drain, until other clusters reach another gateway.
+  # 0 turns the wait off, as HostPort does.
+  handoverTimeoutSeconds: 180
+  # Seconds for which a rollout keeps an old pod after a new pod is ready. Set it to the load balancer's delay if that
+  # load balancer cuts the connections of terminating pods.
+  minReadySeconds: 0
   # Seconds from the start of a drain until open streams are closed. The pod ends 5 s later.
   drainDeadlineSeconds: 25
   # Lets clusters that cannot reach each other do so through these gateways. This cluster pays for that traffic, and cannot

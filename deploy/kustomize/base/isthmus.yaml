@@ -745,8 +745,8 @@ spec:
         prometheus.io/path: /metrics
     spec:
       serviceAccountName: gateway
-      # The time after the drain is for closing and counting the remaining streams.
-      terminationGracePeriodSeconds: 30
+      # The gateway waits for its successor, drains, and then has 5 s to close and count the remaining streams.
+      terminationGracePeriodSeconds: 210
       # Only control has a token for the API server.
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -788,6 +788,7 @@ spec:
             - {name: ISTHMUS_MESH, valueFrom: {configMapKeyRef: {name: isthmus, key: mesh}}}
             - {name: ISTHMUS_CLUSTER, valueFrom: {configMapKeyRef: {name: isthmus, key: cluster}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: ISTHMUS_HANDOVER_TIMEOUT_SECONDS, value: "180"}
             - {name: ISTHMUS_REGION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}}
             - {name: ISTHMUS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           securityContext:
@@ -801,8 +802,8 @@ spec:
               cpu: 200m
               memory: 128Mi
           # Any response is enough: a restart does not help a process that waits for something.
-          startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60}
-          livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          startupProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 1, failureThreshold: 60, terminationGracePeriodSeconds: 5}
+          livenessProbe: {httpGet: {path: /healthz, port: health}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, terminationGracePeriodSeconds: 5}
           readinessProbe: {httpGet: {path: /healthz/ready, port: health}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 3}
           ports:
             - {name: metrics, containerPort: 15020, protocol: TCP}

@@ -14,7 +14,7 @@ metric_catalog! {
     PATH_TRANSPORT_SINCE_SECONDS: IntGaugeVec =
         "isthmus_gateway_path_transport_since_seconds" { cluster, transport, reason };
     /// 1 for each problem of a path: `flapping`, `udpBlocked`, `udpThrottled`, `transit`, `cannotDial`, `tcpBlocked`,
-    /// `congested`, `roundTripRose`, `largePacketsLost`, `noBbr`, `gatewayBusy` or `stalledStreams`.
+    /// `congested`, `roundTripRose`, `largePacketsLost`, `noBbr`, `gatewayBusy`, `gatewayLeaving` or `stalledStreams`.
     PATH_FINDINGS: IntGaugeVec = "isthmus_gateway_path_findings" { cluster, kind };
     /// Tunnels that carry new streams.
     TUNNELS: IntGaugeVec = "isthmus_gateway_tunnels" { cluster };

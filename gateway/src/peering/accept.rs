@@ -27,7 +27,7 @@ use super::{
 use crate::{
     congestion::Signals,
     context::{Context, RelayedTunnel},
-    member,
+    handover, member,
     transport::{
         Transport,
         connection::{CloseCode, Connection},
@@ -195,6 +195,10 @@ async fn greet(
         refuse(&connection, origin, CloseCode::UnknownCluster, "no cluster of the mesh has this trust domain").await;
         return Err(rejection("unknown_cluster", format!("{identity} is in no cluster that this gateway knows")));
     };
+    if handover::refuses_tunnel(context, &cluster) {
+        refuse(&connection, origin, CloseCode::Drained, "this gateway is about to drain").await;
+        return Err(rejection("draining", "this gateway is about to drain"));
+    }
     connection.lift_limits();
     let halves = connection.accept().await.ok_or_else(|| rejection("no_hello", "the connection was closed"))?;
     let mut control = ControlStream::new(halves).lacking_bbr(origin.lacks_bbr);

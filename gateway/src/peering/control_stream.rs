@@ -1,5 +1,5 @@
 //! The control stream of a tunnel: an exchange of hellos, then probes and their answers, credits, heartbeats, offers of
-//! transit, and the announcement of a drain.
+//! transit, queries for a successor, and the announcement of a drain.
 
 use std::{
     convert::Infallible,
@@ -220,12 +220,14 @@ async fn read_all(
                     congested,
                     loss_free,
                     headroom,
+                    worker_busy: tunnel.is_worker_busy.load(Ordering::Relaxed),
                 });
             }
             Some(Message::ProbeResponse(response)) => {
                 tunnel.on_probe_answer(response.sequence, now);
                 tunnel.is_peer_congested.store(response.congested, Ordering::Relaxed);
                 tunnel.is_peer_loss_free.store(response.loss_free, Ordering::Relaxed);
+                tunnel.is_peer_worker_busy.store(response.worker_busy, Ordering::Relaxed);
                 tunnel.has_peer_room.store(response.headroom() == Headroom::Ample, Ordering::Relaxed);
             }
             Some(Message::Credit(credit)) => tunnel.credits.apply(&credit),
@@ -240,6 +242,10 @@ async fn read_all(
                 let clusters = offer.clusters.iter().take(MAX_OFFERED).filter_map(|name| name.parse().ok());
                 *tunnel.transit_offer.lock() = clusters.collect();
             }
+            Some(Message::SuccessorQuery(_)) => {
+                tunnel.outbox.send_successor_answer(context.tunnels.on_successor_query(tunnel, now));
+            }
+            Some(Message::SuccessorAnswer(answer)) => tunnel.succession.record_answer(answer.has_successor),
             Some(Message::Goaway(goaway)) => on_goaway(context, tunnel, &goaway, now),
             // A newer peer may send messages that this build does not know.
             Some(Message::Hello(_)) | None => {}

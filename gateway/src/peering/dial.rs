@@ -107,7 +107,7 @@ struct Dialler<'a> {
 }
 
 impl Dialler<'_> {
-    /// Dials a new tunnel whenever the current one ends, drains, or stays silent.
+    /// Dials a new tunnel whenever the current one ends, drains, stays silent, or leads to a gateway that leaves.
     async fn run(&mut self) {
         let Self { context, target, .. } = *self;
         let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
@@ -156,13 +156,13 @@ impl Dialler<'_> {
         let session = Session::start(self.context, established, self.target.ids(&self.context.workers));
         let tunnel = Arc::clone(session.tunnel());
         tracing::info!(tunnel = tunnel.info.id, gateway = tunnel.peer.name, "tunnel up");
-        if let Some(silent) = self.current.replace(Current { tunnel, session: tokio::spawn(session.run()) }) {
-            // Its streams still wait for it to recover.
-            silent.tunnel.retire(Instant::now());
+        if let Some(replaced) = self.current.replace(Current { tunnel, session: tokio::spawn(session.run()) }) {
+            // It stays open for its streams, which move or wait for it to recover.
+            replaced.tunnel.retire(Instant::now());
         }
     }
 
-    /// Waits until a new tunnel is needed. Returns true if a failure is the reason, so that dialling should pause.
+    /// Waits until a new tunnel is needed. Returns true if dialling should pause first, as after a failure.
     async fn wait_until_needed(&mut self) -> bool {
         let Some(Current { tunnel, session }) = &mut self.current else { return true };
         let mut needs_replacement = tunnel.needs_replacement.subscribe();
@@ -171,6 +171,8 @@ impl Dialler<'_> {
             reason = session => Some(reason.unwrap_or_else(|error| error.to_string())),
             () = tunnel.draining() => None,
             _ = needs_replacement.wait_for(|needs| *needs) => return true,
+            // The tunnel stays in use until a dial reaches another gateway, which may take many attempts.
+            () = tunnel.succession.peer_leaving() => return true,
         };
         match reason {
             Some(reason) => {

@@ -4,7 +4,9 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use isthmus_wire::tunnel::{Credit, Probe, ProbeResponse, TransitOffer, tunnel_message::Message};
+use isthmus_wire::tunnel::{
+    Credit, Probe, ProbeResponse, SuccessorAnswer, SuccessorQuery, TransitOffer, tunnel_message::Message,
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -21,6 +23,8 @@ struct Pending {
     probe_response: Option<ProbeResponse>,
     heartbeat: Option<Bytes>,
     transit_offer: Option<TransitOffer>,
+    successor_query: Option<SuccessorQuery>,
+    successor_answer: Option<SuccessorAnswer>,
     credits: HashMap<u64, Credit>,
 }
 
@@ -43,6 +47,16 @@ impl Outbox {
     /// Offers transit.
     pub fn send_transit_offer(&self, offer: TransitOffer) {
         self.update(|pending| pending.transit_offer = Some(offer));
+    }
+
+    /// Tells the peer that this gateway leaves, and asks whether the peer has a successor.
+    pub(crate) fn send_successor_query(&self) {
+        self.update(|pending| pending.successor_query = Some(SuccessorQuery {}));
+    }
+
+    /// Answers the query of a peer that leaves.
+    pub(crate) fn send_successor_answer(&self, has_successor: bool) {
+        self.update(|pending| pending.successor_answer = Some(SuccessorAnswer { has_successor }));
     }
 
     /// Grants credit to a stream, or confirms its end.
@@ -70,6 +84,8 @@ impl Outbox {
         messages.extend(pending.credits.into_values().map(Message::Credit));
         messages.extend(pending.heartbeat.map(|statement| Message::Heartbeat(statement.into())));
         messages.extend(pending.transit_offer.map(Message::TransitOffer));
+        messages.extend(pending.successor_query.map(Message::SuccessorQuery));
+        messages.extend(pending.successor_answer.map(Message::SuccessorAnswer));
         messages
     }
 }

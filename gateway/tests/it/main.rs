@@ -11,6 +11,7 @@
 mod byzantine_gateway;
 mod cluster_proxy;
 mod drains;
+mod handover;
 mod lanes;
 mod large_mesh;
 mod legs;

@@ -220,6 +220,9 @@ env:
   {{- if or .proxy (eq .component "node") (eq .component "gateway") $isNodeProxy }}
   - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
   {{- end }}
+  {{- if .handoverSeconds }}
+  - {name: ISTHMUS_HANDOVER_TIMEOUT_SECONDS, value: "{{ .handoverSeconds }}"}
+  {{- end }}
   {{- if .proxy }}
   - {name: SERVICE_ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}
   - {name: ISTHMUS_TRUST_DOMAIN, value: "$(ISTHMUS_CLUSTER).$(ISTHMUS_MESH)"}
@@ -249,8 +252,8 @@ securityContext:
   {{- end }}
 resources:
   {{- toYaml .values.resources | nindent 2 }}
-{{- /* In ambient mode these containers outlive SIGTERM, and one that hangs must not get the pod's whole grace period. */}}
-{{- $grace := ternary ", terminationGracePeriodSeconds: 5" "" (or (eq .component "node") $isNodeProxy) }}
+{{- /* Gateways and the containers of ambient mode outlive SIGTERM, and one that hangs must not get the pod's whole grace period. */}}
+{{- $grace := ternary ", terminationGracePeriodSeconds: 5" "" (or (eq .component "node") (eq .component "gateway") $isNodeProxy) }}
 # Any response is enough: a restart does not help a process that waits for something.
 startupProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 1, failureThreshold: 60{{ $grace }}}
 livenessProbe: {httpGet: {path: /healthz, port: {{ $health }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6{{ $grace }}}

@@ -1,5 +1,9 @@
-{{- $role := dict "root" . "component" "gateway" "values" .Values.gateway -}}
 {{- $hostPort := eq .Values.gateway.exposure "HostPort" -}}
+{{- /* With --reuse-values, the values of an earlier release lack the key. */ -}}
+{{- $timeout := ternary .Values.gateway.handoverTimeoutSeconds 180 (hasKey .Values.gateway "handoverTimeoutSeconds") -}}
+{{- /* A successor could not start while the old pod holds the port of its node. */ -}}
+{{- $handover := ternary 0 (int $timeout) $hostPort -}}
+{{- $role := dict "root" . "component" "gateway" "values" .Values.gateway "handoverSeconds" $handover -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -9,6 +13,9 @@ metadata:
     {{- include "isthmus.labels" $role | nindent 4 }}
 spec:
   replicas: {{ .Values.gateway.replicas }}
+  {{- with .Values.gateway.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
   strategy:
     type: RollingUpdate
     {{- if $hostPort }}
@@ -25,8 +32,8 @@ spec:
       {{- include "isthmus.podMetadata" $role | nindent 6 }}
     spec:
       serviceAccountName: gateway
-      # The time after the drain is for closing and counting the remaining streams.
-      terminationGracePeriodSeconds: {{ add .Values.gateway.drainDeadlineSeconds 5 }}
+      # The gateway waits for its successor, drains, and then has 5 s to close and count the remaining streams.
+      terminationGracePeriodSeconds: {{ add $handover (add .Values.gateway.drainDeadlineSeconds 5) }}
       {{- include "isthmus.pod" $role | nindent 6 }}
       {{- include "isthmus.spread" $role | nindent 6 }}
       containers:

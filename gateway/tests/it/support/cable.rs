@@ -62,6 +62,11 @@ impl Cable {
         self.pulled.store(pulled, Ordering::Relaxed);
     }
 
+    /// Leads new clients to another address, as a load balancer does. Known clients keep their destination.
+    pub fn lead_to(&self, to: SocketAddr) {
+        self.nat.lock().to = to;
+    }
+
     /// Forgets all mappings. What arrives for the old ports is lost, and later datagrams come from new ports of `source`.
     pub async fn remap(&self, source: IpAddr) {
         let mut tasks = {
