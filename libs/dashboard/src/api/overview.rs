@@ -185,6 +185,8 @@ pub enum ProblemKind {
     AuthorityExpiring,
     /// One of several clusters has the only vote.
     SingleVoter,
+    /// A gateway waits to stop until another cluster reaches its successor.
+    GatewayLeaving,
     /// A kind of a later release.
     #[default]
     #[serde(other)]

@@ -52,7 +52,10 @@ fn has_held(state: &State, peer: &Peer) -> bool {
 fn kind_of(finding: &LinkFinding) -> ProblemKind {
     let kind: ProblemKind = serde_json::from_value(finding.kind.as_str().into()).unwrap_or_default();
     if kind.degrades_link()
-        || matches!(kind, ProblemKind::NotReplicating | ProblemKind::NoBbr | ProblemKind::GatewayBusy)
+        || matches!(
+            kind,
+            ProblemKind::NotReplicating | ProblemKind::NoBbr | ProblemKind::GatewayBusy | ProblemKind::GatewayLeaving
+        )
     {
         kind
     } else {
@@ -111,6 +114,10 @@ fn of_finding(state: &State, from: &ClusterName, to: &ClusterName, finding: &Lin
                 "give the gateways of {from} more CPU, or set `gateway.lanes=true` in {from} and {to}; heavy connections \
                  then skip the second encryption"
             );
+            return Some(Symptom::new(kind, finding.message.clone()).remedy(remedy).notice());
+        }
+        ProblemKind::GatewayLeaving => {
+            let remedy = format!("if this lasts for minutes, check the new gateways of {from} and their load balancer");
             return Some(Symptom::new(kind, finding.message.clone()).remedy(remedy).notice());
         }
         _ => String::new(),

@@ -118,6 +118,14 @@ fn a_busy_gateway_is_a_notice_that_suggests_lanes() {
 }
 
 #[test]
+fn a_gateway_that_waits_for_its_successor_is_a_notice() {
+    let leaving = east_from_west(|peer| peer.link.findings = vec![finding("gatewayLeaving")]);
+    let situation = run(&mut Sample::new(3, 3), 4, leaving);
+    assert_eq!(kinds(&situation), [ProblemKind::GatewayLeaving]);
+    assert_eq!(situation.level, Level::Ok);
+}
+
+#[test]
 fn a_link_without_bbr_is_a_notice_in_a_healthy_mesh() {
     let without_bbr = east_from_west(|peer| peer.link.findings = vec![finding("noBbr")]);
     let situation = run(&mut Sample::new(3, 3), 4, without_bbr);

@@ -99,6 +99,7 @@ export type ProblemKind =
   | "gatewayBusy"
   | "authorityExpiring"
   | "singleVoter"
+  | "gatewayLeaving"
   | "other";
 /**
  * What an operation does.

@@ -32,11 +32,12 @@ export function bySeverity(services: Service[]): Service[] {
 export const clusterState = (cluster: Cluster) =>
   cluster.health === "healthy" && cluster.admin !== "active" ? cluster.admin : cluster.health;
 
+/** These findings do no harm to the requests on a link. */
+const NOTICES = ["noBbr", "gatewayBusy", "gatewayLeaving"];
+
 /** A link with a finding carries requests, but not as it should. */
 export const linkState = (link: Link) =>
-  link.state === "up" && link.findings.some(({ kind }) => kind !== "noBbr" && kind !== "gatewayBusy")
-    ? "degraded"
-    : link.state;
+  link.state === "up" && link.findings.some(({ kind }) => !NOTICES.includes(kind)) ? "degraded" : link.state;
 
 export const isSilent = (cluster: Cluster) => cluster.health === "down" || !cluster.reporting;
 
