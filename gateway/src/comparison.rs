@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,6 +14,7 @@ use crate::{
     measurement,
     throttling::{Detector, Direction, Rates},
     transport::Transport,
+    tunnel::Tunnel,
     tunnels::Tunnels,
 };
 
@@ -56,7 +58,7 @@ async fn compare(
     direction: Direction,
     mut detector: Detector,
 ) -> (ClusterName, Detector) {
-    let rates = measure(tunnels, &cluster, direction).await;
+    let rates = measure(tunnels, &cluster, direction, &detector).await;
     let throttled = detector.record(direction, rates, Instant::now());
     tracing::debug!(%cluster, ?direction, ?rates, is_throttled = throttled.is_some(), "QUIC was compared with TCP");
     tunnels.set_throttled(&cluster, throttled);
@@ -64,14 +66,24 @@ async fn compare(
 }
 
 /// Measures one transport after the other, because they may share a bottleneck.
-async fn measure(tunnels: &Tunnels, cluster: &ClusterName, direction: Direction) -> Option<Rates> {
+async fn measure(tunnels: &Tunnels, cluster: &ClusterName, direction: Direction, detector: &Detector) -> Option<Rates> {
     let over_tcp = tunnels.usable(cluster, Some(Transport::Tcp))?;
     let duration = DURATION.max(over_tcp.rtt() * MIN_ROUND_TRIPS).min(measurement::MAX_DURATION);
-    let quic = measure_quic(tunnels, cluster, direction, duration).await?;
+    let quic = if detector.is_throttled() {
+        measure_quic(tunnels, cluster, direction, duration).await?
+    } else {
+        // The streams of users fill it already, and one more stream would only take from them.
+        let carried = Carried::from_now(tunnels, cluster, direction);
+        tokio::time::sleep(duration / 2).await;
+        carried.bits_per_second()
+    };
+    if let Some(rates) = detector.confirmed_by(quic) {
+        return Some(rates);
+    }
     let tcp = measurement::transfer(&over_tcp, direction, duration, MAX_BYTES).await.ok()?.bits_per_second;
     let mut rates = Rates { quic, tcp };
     if rates.show_throttling() {
-        // Whatever held QUIC back may have ended before TCP was measured.
+        // Whatever held QUIC back may have ended before TCP was measured, or its streams may not have filled it.
         rates.quic = quic.max(measure_quic(tunnels, cluster, direction, duration).await.unwrap_or(0.0));
     }
     Some(rates)
@@ -85,21 +97,42 @@ async fn measure_quic(
     duration: Duration,
 ) -> Option<f64> {
     let filled = tunnels.usable(cluster, Some(Transport::Quic))?;
-    let mut all = tunnels.all();
-    all.retain(|tunnel| tunnel.info.cluster == *cluster && tunnel.info.transport == Transport::Quic);
-    let total_bytes = || -> u64 {
-        let stats = all.iter().map(|tunnel| tunnel.connection.stats());
-        stats
-            .map(|stats| if direction == Direction::Upload { stats.bytes_delivered } else { stats.bytes_received })
-            .sum()
-    };
-    let before = total_bytes();
-    let began = Instant::now();
+    let carried = Carried::from_now(tunnels, cluster, direction);
     let own = match measurement::transfer(&filled, direction, duration, MAX_BYTES).await {
         Ok(transfer) => transfer.bits_per_second,
         // On a throttled link the stream may not even open. What the other streams carry counts all the same.
         Err(error) if error.kind() == std::io::ErrorKind::TimedOut => 0.0,
         Err(_) => return None,
     };
-    Some(own.max(total_bytes().saturating_sub(before) as f64 * 8.0 / began.elapsed().as_secs_f64()))
+    Some(own.max(carried.bits_per_second()))
+}
+
+/// Counts what the streams of all QUIC tunnels to a cluster carry. Packets that were sent twice do not count.
+struct Carried {
+    tunnels: Vec<Arc<Tunnel>>,
+    direction: Direction,
+    began: Instant,
+    bytes_before: u64,
+}
+
+impl Carried {
+    fn from_now(tunnels: &Tunnels, cluster: &ClusterName, direction: Direction) -> Self {
+        let mut tunnels = tunnels.all();
+        tunnels.retain(|tunnel| tunnel.info.cluster == *cluster && tunnel.info.transport == Transport::Quic);
+        let mut carried = Self { tunnels, direction, began: Instant::now(), bytes_before: 0 };
+        carried.bytes_before = carried.bytes();
+        carried
+    }
+
+    fn bytes(&self) -> u64 {
+        let bytes_of = |tunnel: &Arc<Tunnel>| match self.direction {
+            Direction::Upload => tunnel.connection.stats().bytes_delivered,
+            Direction::Download => tunnel.traffic.total().received,
+        };
+        self.tunnels.iter().map(bytes_of).sum()
+    }
+
+    fn bits_per_second(&self) -> f64 {
+        self.bytes().saturating_sub(self.bytes_before) as f64 * 8.0 / self.began.elapsed().as_secs_f64()
+    }
 }

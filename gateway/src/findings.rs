@@ -23,8 +23,8 @@ const RTT_WINDOW: Duration = Duration::from_secs(300);
 const RTT_MARGIN: Duration = Duration::from_millis(100);
 /// A few clients that pause are normal.
 const MANY_STALLED_STREAMS: usize = 8;
-/// Congestion and loss look to QUIC like a smaller MTU, which it corrects after a minute.
-const MTU_DOUBT: Duration = Duration::from_secs(90);
+/// Congestion and loss look to QUIC like a smaller MTU, which it corrects after 10 s.
+const MTU_DOUBT: Duration = Duration::from_secs(30);
 
 /// The state of a path at one moment.
 #[derive(Clone, Debug, Default)]

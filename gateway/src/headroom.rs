@@ -8,7 +8,7 @@ use isthmus_wire::tunnel::Headroom;
 use parking_lot::Mutex;
 
 /// A gateway is busy once its workers work for this part of the time, and until that falls below [`BUSY_UNTIL`].
-const BUSY_FROM: f64 = 0.8;
+pub(crate) const BUSY_FROM: f64 = 0.8;
 const BUSY_UNTIL: f64 = 0.6;
 /// A gateway is full while this part of its streams is in use.
 const FULL_FROM: f64 = 0.9;

@@ -2,6 +2,7 @@
 //!
 //! A throttled link and a full one look the same from inside QUIC. So when QUIC is at its limit, both transports are
 //! measured. A measurement costs bandwidth, so the time until the next one doubles while the result stays the same.
+//! A throttled QUIC costs little to measure, so it is checked often, and its warning ends soon after its cause.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,11 @@ const STILL_THROTTLED_RATIO: f64 = 2.0;
 const INTERVAL: std::ops::RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_secs(1_800);
 /// The shortest time between two measurements if the load contradicts the last one.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
+/// The checks of a throttled QUIC are [`MIN_INTERVAL`] apart up to this rate, and less frequent as they cost more.
+const CHEAP_RATE: f64 = 4e6;
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(120);
+/// TCP is measured again if a throttled QUIC has become this many times faster.
+const CHANGED_RATIO: f64 = 1.5;
 
 /// A direction of a link, as this gateway sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +90,8 @@ impl Detector {
         self.strained_since = load.map(|_| self.strained_since.unwrap_or(now));
         let age = self.last.map_or(Duration::MAX, |last| now.saturating_duration_since(last.at));
         let interval = INTERVAL.start().saturating_mul(2u32.saturating_pow(self.repeats)).min(*INTERVAL.end());
-        if self.throttled.is_some() {
+        if let Some(rates) = self.throttled {
+            let interval = MIN_INTERVAL.mul_f64((rates.quic / CHEAP_RATE).max(1.0)).min(MAX_CHECK_INTERVAL);
             return self.last.filter(|_| age >= interval).map(|last| last.direction);
         }
         let load = load?;
@@ -93,6 +100,18 @@ impl Detector {
         let is_news = |last: Comparison| last.direction != load.direction || last.rates.is_none_or(has_collapsed);
         let is_due = age >= interval || (age >= MIN_INTERVAL && self.last.is_some_and(is_news));
         (is_lasting && is_due).then_some(load.direction)
+    }
+
+    /// Returns true if the last measurement has shown QUIC to be throttled.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.throttled.is_some()
+    }
+
+    /// Returns the last result if this rate of QUIC confirms its throttling, so that TCP need not be measured.
+    pub(crate) fn confirmed_by(&self, quic: f64) -> Option<Rates> {
+        // The whole link may have become as slow as UDP, so TCP is still measured, but ever more rarely.
+        let is_tcp_due = self.repeats > 1 && self.repeats.is_power_of_two();
+        self.throttled.filter(|rates| quic <= rates.quic * CHANGED_RATIO && !is_tcp_due)
     }
 
     /// Records a measurement, or that it failed. Returns the rates if QUIC is throttled.
@@ -141,8 +160,21 @@ mod tests {
 
     #[test]
     fn throttling_is_found_as_soon_as_it_begins_and_left_when_it_ends() {
-        let rates_at = |second| if (120..200).contains(&second) { THROTTLED } else { FULL };
-        assert_eq!(run(199, rates_at), (vec![3, 33, 93, 120, 150], true));
-        assert_eq!(run(220, rates_at), (vec![3, 33, 93, 120, 150, 210], false));
+        let rates_at = |second| if (120..2_005).contains(&second) { THROTTLED } else { FULL };
+        assert_eq!(run(135, rates_at), (vec![3, 33, 93, 120, 130], true));
+        assert!(run(2_005, rates_at).1);
+        assert!(!run(2_011, rates_at).1, "however long it has lasted");
+    }
+
+    #[test]
+    fn while_throttling_lasts_tcp_is_measured_rarely_unless_quic_gets_faster() {
+        let mut detector = Detector::default();
+        let mut measurements = 0;
+        for _ in 0..1_000 {
+            detector.record(Direction::Upload, Some(THROTTLED), Instant::now());
+            measurements += usize::from(detector.confirmed_by(THROTTLED.quic).is_none());
+            assert_eq!(detector.confirmed_by(2.0 * THROTTLED.quic), None);
+        }
+        assert_eq!(measurements, 9);
     }
 }

@@ -52,6 +52,11 @@ impl Tunnel {
         self.lossy_at.lock().is_none_or(|at| now.saturating_duration_since(at) >= LOSS_MEMORY)
     }
 
+    /// Returns true if either end is short of CPU time. Its queues and losses then say nothing about the network.
+    pub(crate) fn lacks_cpu(&self) -> bool {
+        self.is_worker_busy.load(Ordering::Relaxed) || self.is_peer_worker_busy.load(Ordering::Relaxed)
+    }
+
     /// Returns a number that grows with every sign that the peer gets what is sent.
     #[must_use]
     pub fn answers(&self) -> u64 {

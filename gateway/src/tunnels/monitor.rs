@@ -7,6 +7,7 @@ use std::{
 
 use crate::{
     black_hole,
+    headroom::BUSY_FROM,
     path::TunnelHealth,
     probes::Pace,
     transport::{
@@ -50,6 +51,8 @@ pub(super) struct Recent {
     bytes_received: f64,
     /// The part of the time in which the network limited the sending.
     limited: f64,
+    /// The part of the time in which the tunnel's worker has worked.
+    busy: f64,
 }
 
 impl Recent {
@@ -71,6 +74,11 @@ pub(super) fn loss_ppm<'a>(tunnels: impl Iterator<Item = &'a Monitor> + Clone) -
     let sent: f64 = tunnels.clone().map(|monitor| monitor.recent.sent_packets).sum();
     let lost: f64 = tunnels.map(|monitor| monitor.recent.lost_packets).sum();
     ((lost / sent.max(MIN_PACKETS)).min(1.0) * 1e6) as u32
+}
+
+/// Returns the time for which the worker of a tunnel has worked so far.
+fn busy_time(tunnel: &Tunnel) -> Duration {
+    tunnel.worker.metrics().worker_total_busy_duration(0)
 }
 
 /// A tunnel, and what was last observed of it.
@@ -95,6 +103,7 @@ pub(super) struct Monitor {
     suspect_since: Option<Instant>,
     last_suspect_at: Option<Instant>,
     observed_at: Instant,
+    busy_time: Duration,
     bytes: ByteCounts,
     active_at: Option<Instant>,
     created_at: Instant,
@@ -105,6 +114,7 @@ impl Monitor {
     pub(super) fn new(tunnel: Arc<Tunnel>, now: Instant) -> Self {
         Self {
             created_at: now,
+            busy_time: busy_time(&tunnel),
             _on_carrier: tunnel.info.carrier.as_ref().map(Tunnel::count_carried),
             tunnel,
             health: TunnelHealth::Up,
@@ -200,14 +210,18 @@ impl Monitor {
         // What an outage swallows is not the loss of a working link.
         let follows_outage = self.last_suspect_at.is_some_and(|at| now.saturating_duration_since(at) < LOSS_DETECTION);
         let lost = if follows_outage { 0.0 } else { growth(|stats| stats.lost_packets) };
-        let is_limited = stats.is_limited && self.health != TunnelHealth::Suspect;
+        let is_limited = stats.is_limited && self.health != TunnelHealth::Suspect && !self.tunnel.lacks_cpu();
+        let busy_before = std::mem::replace(&mut self.busy_time, busy_time(&self.tunnel));
+        let worked = self.busy_time.saturating_sub(busy_before).div_duration_f64(AVERAGING);
         self.recent = Recent {
             sent_packets: self.recent.sent_packets * kept + growth(|stats| stats.sent_packets),
             lost_packets: self.recent.lost_packets * kept + lost,
             bytes_delivered: self.recent.bytes_delivered * kept + growth(|stats| stats.bytes_delivered),
             bytes_received: self.recent.bytes_received * kept + growth(|stats| stats.bytes_received),
             limited: self.recent.limited * kept + if is_limited { 1.0 - kept } else { 0.0 },
+            busy: (self.recent.busy * kept + worked).min(1.0),
         };
+        self.tunnel.is_worker_busy.store(self.recent.busy > BUSY_FROM, Ordering::Relaxed);
         self.tunnel.is_congested.store(self.recent.limited > CONGESTED_SHARE, Ordering::Relaxed);
         if lost > 0.0 && self.recent.lost_packets >= self.recent.sent_packets * NOTICEABLE_LOSS {
             self.tunnel.on_loss(now);

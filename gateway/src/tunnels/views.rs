@@ -182,9 +182,10 @@ impl ClusterTunnels {
         let sample = Sample {
             is_up,
             is_silent: state >= State::Suspect,
-            rtt: Duration::from_micros(self.rtt_us()),
+            // Probes also wait for a gateway that lacks CPU time, which is no news about the route.
+            rtt: self.history.usual_rtt().filter(|_| self.lacks_cpu()).unwrap_or(Duration::from_micros(self.rtt_us())),
             is_congested: self.tunnels.iter().any(|monitor| congested_direction(monitor).is_some()),
-            is_lossy: loss_ppm(self.carriers()) >= LOSSY_PPM
+            is_lossy: (loss_ppm(self.carriers()) >= LOSSY_PPM || self.lacks_cpu())
                 && self.tunnels.iter().all(|monitor| !has_shrunk(&monitor)),
             cannot_dial: !self.uses_dialled && is_published(transport),
             cannot_dial_one: self.failures.of(transport).is_some() && self.has_undialled_gateway(transport),
@@ -208,6 +209,10 @@ impl ClusterTunnels {
         transport != Transport::Transit && self.usable_direct().any(|monitor| !is_dialled(&monitor.tunnel.peer.name))
     }
 
+    fn lacks_cpu(&self) -> bool {
+        self.tunnels.iter().any(|monitor| monitor.tunnel.lacks_cpu())
+    }
+
     pub(super) fn rate(&self, direction: Direction) -> f64 {
         let rate = |monitor: &Monitor| match direction {
             Direction::Upload => monitor.recent.upload_rate(),
@@ -219,7 +224,7 @@ impl ClusterTunnels {
     /// Returns the load on QUIC if it shows signs of a limit, and TCP could take over.
     pub(super) fn strained_load(&self) -> Option<Load> {
         let is_in_use = self.carriers().any(|monitor| monitor.tunnel.is_in_use());
-        if self.selection.transport() != Transport::Quic || !is_in_use {
+        if self.selection.transport() != Transport::Quic || !is_in_use || self.lacks_cpu() {
             return None;
         }
         let tcp_rtt = self.usable(Transport::Tcp).map(|monitor| monitor.tunnel.rtt()).min()?;
