@@ -6,9 +6,12 @@ import json
 import os
 import shutil
 import signal
+import socket
 from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any
+
+from benches.outages.namespaces import entered
 
 CLUSTERS = EAST, WEST, EUROPE = "us-east", "us-west", "eu-west"
 NAMESPACE = "bookinfo"
@@ -43,9 +46,11 @@ async def eventually(what: str, attempt: Callable[[], Awaitable[object]]) -> Non
 
 
 class Mesh:
-    def __init__(self, binary: Path, folder: Path) -> None:
+    def __init__(self, binary: Path, folder: Path, emulates_wan: bool) -> None:
         self.binary = binary
         self.folder = folder
+        self.emulates_wan = emulates_wan
+        self.gateways = ["gateway", "gateway-2"] if emulates_wan else ["gateway"]
         self.plan: dict[str, Json] = {}
 
     async def isthmus(self, *arguments: str) -> str:
@@ -69,8 +74,11 @@ class Mesh:
         """Repeats a command until it succeeds, as an operator does after a fault."""
         await eventually(f"isthmus {arguments[0]}", lambda: self.isthmus(*arguments))
 
-    async def up(self, first_number: int) -> None:
-        await self.isthmus("up", "--detach", "--no-ingress", "--first-number", str(first_number))
+    async def up(self, first_number: int, seed: int) -> None:
+        options = ["--first-number", str(first_number), "--gateways", str(len(self.gateways))]
+        if self.emulates_wan:
+            options += ["--emulate-wan", "--seed", str(seed)]
+        await self.isthmus("up", "--detach", "--no-ingress", *options)
         clusters = json.loads((self.folder / "mesh.json").read_text())["plan"]["clusters"]
         self.plan = {cluster["name"]: cluster for cluster in clusters}
 
@@ -79,7 +87,16 @@ class Mesh:
         return next(workload for workload in workloads if workload["labels"]["app"] == app)
 
     def address(self, cluster: str, app: str) -> str:
-        return f"127.{self.plan[cluster]['number']}.{10 + self.workload(cluster, app)['index']}.1"
+        first_octet = 241 if self.emulates_wan else 127
+        return f"{first_octet}.{self.plan[cluster]['number']}.{10 + self.workload(cluster, app)['index']}.1"
+
+    def sidecar(self, cluster: str, app: str) -> str:
+        return f"{self.workload(cluster, app)['name']}.sidecar"
+
+    def listen(self, cluster: str, app: str, port: int) -> socket.socket:
+        namespace = f"isthmus-{self.plan[cluster]['number']}-{cluster}"
+        with entered(namespace) if self.emulates_wan else contextlib.nullcontext():
+            return socket.create_server((self.address(cluster, app), port))
 
     def path(self, cluster: str, *parts: str) -> Path:
         return self.folder.joinpath("clusters", cluster, *parts)
@@ -100,16 +117,24 @@ class Mesh:
         for cluster in clusters:
             self.path(cluster, "config", f"{kind}-{name}.yaml").unlink(missing_ok=True)
 
-    async def pause(self, cluster: str, process: str, seconds: float) -> None:
+    async def pause(self, cluster: str, names: list[str], seconds: float) -> None:
         status = json.loads(await self.isthmus("status", "-o", "json"))
         processes = next(one["processes"] for one in status["clusters"] if one["name"] == cluster)
-        pid = next(one["pid"] for one in processes if one["name"] == process)
-        os.kill(pid, signal.SIGSTOP)
+        pids = {one["name"]: one["pid"] for one in processes}
+        for name in names:
+            os.kill(pids[name], signal.SIGSTOP)
         try:
             await asyncio.sleep(seconds)
         finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
+            for name in names:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pids[name], signal.SIGCONT)
+
+    async def crash(self, cluster: str, names: list[str], seconds: float) -> None:
+        """Kills these processes, and starts them again after this time."""
+        await self.isthmus("cluster", "kill", cluster, *(f"--only={name}" for name in names))
+        await asyncio.sleep(seconds)
+        await self.isthmus("cluster", "start", cluster, *(f"--only={name}" for name in names))
 
     async def take_over(self, lost: str) -> None:
         for survivor in CLUSTERS:

@@ -54,7 +54,7 @@ class Service:
             with contextlib.closing(writer), contextlib.suppress(*BROKEN, asyncio.CancelledError):
                 await self.answer(cluster, reader, writer)
 
-        return await asyncio.start_server(serve, self.mesh.address(cluster, "reviews"), self.port)
+        return await asyncio.start_server(serve, sock=self.mesh.listen(cluster, "reviews", self.port))
 
     def deliver(self, number: int, cluster: str) -> None:
         self.history.deliveries.append(Delivery(number, cluster, self.primary() in (None, cluster)))

@@ -115,21 +115,17 @@ class Steps:
         await asyncio.sleep(3)
 
     async def fault(self) -> None:
-        """Pauses or kills one process. Without its gateway, a cluster is cut off."""
+        """Pauses or kills one process, or all gateways. Without its gateways, a cluster is cut off."""
         cluster = self.dice.choice(CLUSTERS)
-        process = self.dice.choice(
-            ["control", "federation", "gateway", f"{self.mesh.workload(cluster, 'reviews')['name']}.sidecar"]
-        )
+        processes = self.dice.choice([["control"], ["federation"], self.mesh.gateways, [self.mesh.sidecar(cluster, "reviews")]])
         self.disturbed.add(cluster)
         seconds = self.dice.uniform(1, 6)
         pauses = self.dice.random() < 0.4
-        print(f"     {'pause' if pauses else 'kill'} {process} of {cluster} for {seconds:.1f} s")
+        print(f"     {'pause' if pauses else 'kill'} {' and '.join(processes)} of {cluster} for {seconds:.1f} s")
         if pauses:
-            await self.mesh.pause(cluster, process, seconds)
+            await self.mesh.pause(cluster, processes, seconds)
         else:
-            await self.mesh.isthmus("cluster", "kill", cluster, "--only", process)
-            await asyncio.sleep(seconds)
-            await self.mesh.isthmus("cluster", "start", cluster)
+            await self.mesh.crash(cluster, processes, seconds)
 
     async def break_the_shop(self) -> None:
         """Lets all calls of a service fail for long enough that the status has to name it."""

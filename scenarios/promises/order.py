@@ -1,0 +1,34 @@
+"""Chooses the steps of a run from its seed."""
+
+import itertools
+import random
+from collections.abc import Awaitable, Callable, Iterator
+
+from local_mesh import Failed
+from steps import Steps
+from stream_steps import StreamSteps
+
+Step = Callable[[], Awaitable[None]]
+
+
+def shuffled(steps: list[Step], dice: random.Random, count: int) -> Iterator[Step]:
+    """Every step comes once before any step comes twice."""
+    rounds = [dice.sample(steps, len(steps)) for _ in range(count)]
+    return itertools.islice(itertools.chain(*rounds), count)
+
+
+def mixed(steps: Steps, stream_steps: StreamSteps, count: int) -> list[Step]:
+    """Every fifth step is a fault under open streams. Emulated links offer more such faults, so there it is every second step."""
+    period = 2 if steps.mesh.emulates_wan else 5
+    general = shuffled(steps.all(), steps.dice, count)
+    under_streams = shuffled(stream_steps.all(), stream_steps.dice, count)
+    return [next(general if number % period else under_streams) for number in range(1, count + 1)]
+
+
+def matching(steps: Steps, stream_steps: StreamSteps, count: int, words: list[str]) -> list[Step]:
+    """Takes only the steps whose names contain one of the words."""
+    known = steps.all() + stream_steps.all()
+    chosen = [step for step in known if any(word in step.__name__ for word in words)]
+    if not chosen:
+        raise Failed(f"--only matches none of {', '.join(step.__name__ for step in known)}")
+    return list(shuffled(chosen, steps.dice, count))
