@@ -66,6 +66,8 @@ pub(super) struct Figures {
 
 pub(super) struct Path {
     pub(super) link: Link,
+    /// The most packets that flow control lets a flow have in flight.
+    pub(super) credit: u64,
     epoch: Instant,
     now: u64,
     random: fastrand::Rng,
@@ -103,6 +105,7 @@ impl Path {
     pub(super) fn new(link: Link) -> Self {
         let mut path = Self {
             link,
+            credit: u64::MAX,
             epoch: Instant::now(),
             now: 0,
             random: fastrand::Rng::with_seed(1),
@@ -189,7 +192,7 @@ impl Path {
         let mut packets = vec![];
         for (index, flow) in self.flows.iter_mut().enumerate() {
             flow.pace();
-            while flow.waiting > 0 && flow.in_flight < flow.window() && flow.pacing_tokens >= 1.0 {
+            while flow.waiting > 0 && flow.in_flight < flow.window().min(self.credit) && flow.pacing_tokens >= 1.0 {
                 match &mut flow.control {
                     Control::Tunnel(window) => window.on_sent(now),
                     Control::Cubic(_) => {}

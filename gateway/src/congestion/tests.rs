@@ -49,6 +49,15 @@ fn an_old_tunnel_fills_a_changed_link_within_seconds_and_keeps_its_queue_short()
 }
 
 #[test]
+fn a_stream_whose_credit_ends_before_the_window_keeps_the_queue_short_too() {
+    let mut path = Path::new(LINK);
+    // The link holds 160 packets.
+    path.credit = 280;
+    path.saturate(5);
+    assert!(path.saturate(10).median_queue < LINK.rtt / 3);
+}
+
+#[test]
 fn a_link_that_loses_a_third_of_its_packets_stays_in_use() {
     let mut path = Path::new(Link { loss: 0.3, ..LINK });
     path.saturate(10);

@@ -208,7 +208,7 @@ impl Window {
         } else {
             (self.queue_share + 1.0 / RECOVERY_ROUNDS).min(1.0)
         };
-        if !round.is_limited() {
+        if !round.is_limited() && !self.has_filled_path(&round) {
             return self.end_light_round(&round, now);
         }
         self.transfer_at = now;
@@ -218,6 +218,12 @@ impl Window {
             self.phase = self.next_phase(&round);
             self.record_rate(round.rate);
         }
+    }
+
+    /// The credit of a stream may run out before the window does, and yet be enough to keep a queue.
+    fn has_filled_path(&self, round: &Round) -> bool {
+        let has_queue = if self.is_path_full() { self.has_queue() } else { round.rtt() > self.full_rtt() };
+        has_queue && round.delivered > self.size / 2
     }
 
     /// Ends a round in which the applications had less to send than the window allowed.
