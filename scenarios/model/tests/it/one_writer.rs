@@ -127,6 +127,15 @@ fn after_a_reinstall_during_such_a_switchover() {
 }
 
 #[test]
+fn a_rebuilt_majority_does_not_open_beside_an_active_cluster_that_has_lost_its_service() {
+    let story = [Cut(WEST), Force(WEST), Release(WEST), Uninstall];
+    let forced = story.iter().fold(World::serving(None), |world, step| world.after(*step).unwrap().settled());
+    let steps = [Rebuild(EAST), Join(EAST), Rebuild(EUROPE), Join(EUROPE), Exchange, Heal(WEST)];
+    let world = steps.iter().fold(forced, |world, step| world.after(*step).unwrap()).settled();
+    assert_eq!(world.open_members(), [WEST]);
+}
+
+#[test]
 fn after_two_forced_switchovers_that_did_not_know_of_each_other() {
     assert_holds(World::serving(None), &forced_twice());
 }

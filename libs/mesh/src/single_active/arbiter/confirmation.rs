@@ -1,6 +1,6 @@
 //! When a cluster may believe that it is active.
 
-use super::Arbiter;
+use super::{Arbiter, consent::is_over};
 use crate::{
     name::ClusterName,
     single_active::facts::{Facts, Member},
@@ -166,8 +166,9 @@ impl Arbiter {
     fn awaited(&self, facts: &Facts) -> Vec<ClusterName> {
         let has_consented = |name: &ClusterName| facts.members.get(name).is_some_and(|one| self.has_consent_of(one));
         // Any cluster of the service may have been forced. A member without statements may be such a cluster.
-        let unknown = facts.members.iter().filter(|(name, member)| !member.is_known && !self.peers.contains(*name));
-        let needed = self.peers.iter().chain(unknown.map(|(name, _)| name));
+        let may_be_active = |member: &Member| !member.is_known || self.is_candidacy_contradicted_by(member);
+        let others = facts.members.iter().filter(|(name, member)| may_be_active(member) && !self.peers.contains(*name));
+        let needed = self.peers.iter().chain(others.map(|(name, _)| name));
         let missing: Vec<_> = needed.filter(|name| !has_consented(name)).cloned().collect();
         // One member proves that this cluster is still in the mesh. Two candidates cannot both have a majority.
         let voters = facts.members.values().filter(|member| member.is_voter);
@@ -179,6 +180,11 @@ impl Arbiter {
             return missing;
         }
         facts.members.keys().filter(|name| !has_consented(name)).cloned().collect()
+    }
+
+    /// A member keeps its decision when it loses its Service, and the voters may have consented before they heard of it.
+    fn is_candidacy_contradicted_by(&self, member: &Member) -> bool {
+        self.decision_in_force().is_none() && member.decision().is_some_and(|known| !is_over(&known, self.decision()))
     }
 
     pub(super) fn has_consent_of(&self, member: &Member) -> bool {

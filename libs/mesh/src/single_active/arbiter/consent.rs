@@ -8,6 +8,11 @@ use crate::{
     statement::single_active::Decision,
 };
 
+/// Returns true if a decision does not stand against a candidate that knows of this `end` of the mode.
+pub(super) fn is_over(decision: &Decision, end: Option<&Decision>) -> bool {
+    decision.ended_ms.is_some() || end.is_some_and(|end| end.includes(decision))
+}
+
 impl Arbiter {
     /// Returns the challenges of the requests against which this cluster knows nothing.
     #[must_use]
@@ -31,11 +36,10 @@ impl Arbiter {
     /// All members count here, because a card can arrive before the export that gives its cluster a say.
     fn accepts_candidate(&self, candidate: &Member, facts: &Facts) -> bool {
         let end = candidate.decision();
-        let is_over =
-            |known: Decision| known.ended_ms.is_some() || end.as_ref().is_some_and(|end| end.includes(&known));
+        let mut known = facts.members.values().filter_map(Member::decision).chain(self.decision.clone());
         !self.is_candidate(facts)
             && facts.members.values().filter(|member| member.is_candidate()).nth(1).is_none()
-            && facts.members.values().filter_map(Member::decision).chain(self.decision.clone()).all(is_over)
+            && known.all(|decision| is_over(&decision, end.as_ref()))
     }
 
     fn accepts(&self, asker: &Member, known: &[Decision], facts: &Facts) -> bool {
