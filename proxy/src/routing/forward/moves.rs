@@ -11,7 +11,7 @@ use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::
 use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::backoff::Backoff;
 use isthmus_wire::{
-    movable::Move,
+    movable::{Move, Position},
     tunnel::{Accept, Header},
 };
 use tokio::time::{Instant, timeout, timeout_at};
@@ -48,6 +48,8 @@ const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
 /// the same bytes again and again.
 const MAX_LOSSES: u32 = 16;
 const LOSS_WINDOW: Duration = Duration::from_secs(30);
+/// The time for which gateways still deliver what a proxy has sent before its reset.
+const RESET_GRACE: Duration = Duration::from_secs(2);
 /// The result of a move that has failed, in metrics.
 const RESET: &str = "reset";
 
@@ -92,8 +94,12 @@ pub(super) fn start(worker: &Rc<Worker>, stream: &mut TunnelledStream, first: &F
     let in_flight = first.is_opaque.then(|| worker.shared.in_flight.enter());
     isthmus_http::task::spawn(async move {
         driver.run(pin!(mover.run(&driver))).await;
+        let buried_reset = driver.is_reset_buried().then(|| driver.stream().position(Move::Repair));
         drop(driver);
         drop(in_flight);
+        if let Some(position) = buried_reset {
+            Box::pin(mover.repeat_reset(position)).await;
+        }
     });
     path
 }
@@ -252,6 +258,16 @@ impl Mover {
         };
         self.count(driver, reason, result);
         Ok(())
+    }
+
+    /// Tells a server that has not read up to the reset. It would otherwise wait for a repair until the outage timeout.
+    async fn repeat_reset(&mut self, position: Position) {
+        tokio::time::sleep(RESET_GRACE).await;
+        let Some(gateway) = self.gateway(Reason::Loss, None) else { return };
+        // A server that has seen the reset refuses the leg.
+        if let Ok(leg) = self.opener.open(&self.worker.shared, gateway, position, false).await {
+            Driver::repeat_reset(leg.socket);
+        }
     }
 
     fn record_loss(&mut self) -> Result<(), LegError> {

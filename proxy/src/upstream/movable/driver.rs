@@ -15,7 +15,7 @@ use rustls::ConnectionCommon;
 use socket2::SockRef;
 use tokio::time::{Instant, Sleep};
 
-use super::state::State;
+use super::{account::KeptBytes, state::State};
 
 /// The time between two ticks of a stream that is in use. An idle stream has no timer.
 const TICK: Duration = Duration::from_secs(1);
@@ -66,6 +66,16 @@ impl Driver {
     /// Returns true if the stream only delivers its last bytes.
     pub(crate) fn is_released(&self) -> bool {
         self.0.borrow().is_released
+    }
+
+    /// Returns true if the stream was reset, and the peer may take that for the loss of a leg.
+    pub(crate) fn is_reset_buried(&self) -> bool {
+        self.0.borrow().is_reset_buried
+    }
+
+    /// Repeats the reset on a new leg.
+    pub(crate) fn repeat_reset(leg: Box<dyn Transport>) {
+        State::new(leg, KeptBytes::default()).close();
     }
 
     /// Completes when the stream cannot go on without a new leg. It relies on [`Self::run`] to poll it after each change.

@@ -19,7 +19,7 @@ use super::{
     account::KeptBytes,
     inbox::{Inbox, READ_SIZE},
     retention::Retention,
-    window::Window,
+    window::{MIN_WINDOW, Window},
 };
 
 /// How far a broken leg is read, because its last bytes often say why the peer has left.
@@ -66,6 +66,8 @@ pub(crate) struct State {
     /// True if the session has read since the driver has set its timer.
     pub(super) was_read: bool,
     pub(super) wants_reset: bool,
+    /// True if the news of a reset travels behind so much unread data that it may never arrive.
+    pub(super) is_reset_buried: bool,
     /// At a server, the number of the newest leg that is a lane.
     pub(super) lane: Option<u64>,
     /// True once the session is dropped.
@@ -90,6 +92,7 @@ impl State {
             is_ticking: true,
             was_read: false,
             wants_reset: false,
+            is_reset_buried: false,
             lane: None,
             is_released: false,
         }
@@ -194,7 +197,8 @@ impl State {
     /// Does for the driver all that is possible without the session.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.send_held();
-        while !self.is_stalled() || self.awaits_ack() {
+        // The start of a new leg is always read, because a client may have opened it only to say that it has left.
+        while !self.is_stalled() || self.awaits_ack() || !self.stream.is_source_confirmed() {
             // Waiting for memory could take for ever: a server that echoes reads only once its write has finished.
             if self.inbox.is_full() {
                 self.stream.skip_data();
@@ -256,6 +260,7 @@ impl State {
     pub(super) fn release(&mut self) {
         self.is_released = true;
         if self.wants_reset {
+            self.is_reset_buried = self.stream.has_window() && self.stream.outstanding() >= MIN_WINDOW;
             self.stream.legs().for_each(|leg| leg.reset());
             return self.close();
         }

@@ -140,6 +140,28 @@ async fn an_echo_goes_on_while_its_acknowledgements_wait_behind_unread_data() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reset_behind_unread_data_reaches_the_server_on_a_new_leg() {
+    run(async {
+        let (mut client, mut server) = connected_by_long_leg(&KeptBytes::default());
+        client.channel.write_all(&megabyte()).await.unwrap();
+        sleep(Duration::from_millis(1)).await;
+        client.channel.reset();
+        drop(client.channel);
+        assert!(client.driver.is_reset_buried());
+        let position = client.driver.stream().position(Move::Repair);
+        assert_eq!(server.driver.stream().decide(position), Some(Move::Repair));
+        let (near, far) = duplex(1000);
+        assert!(server.driver.adopt(Box::new(far), 1, Move::Repair, position.received));
+        sleep(Duration::from_millis(1)).await;
+        Driver::repeat_reset(Box::new(near));
+        sleep(Duration::from_millis(1)).await;
+        assert_eq!(Rc::strong_count(&server.driver), 1, "its task has ended");
+        assert_eq!(server.channel.read_to_end(&mut vec![]).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sender_does_not_wait_for_a_peer_of_version_1() {
     run(async {
         let (near, _far) = duplex(4 << 20);
