@@ -97,9 +97,13 @@ impl Inheritance {
             let own = policies(contents).map(|policy| InheritedPolicy::new(cluster, policy, annex));
             let inherited = annex.iter().flat_map(|annex| annex.inherited.iter().cloned());
             let policies: Vec<_> = own.chain(inherited).filter(|one| one.policy.spec.has_promises()).collect();
-            if policies.is_empty() {
-                self.copies.remove(*cluster);
-            } else {
+            let before = self.copies.remove(*cluster).into_iter().flat_map(|copies| copies.policies);
+            // An operator also stops passing a policy on while its author administers again, which this cluster may have
+            // missed. So only a replacement ends such a policy.
+            let names: BTreeSet<_> = policies.iter().map(|one| one.policy.full_name()).collect();
+            let vanished = before.filter(|one| one.cluster != **cluster && !names.contains(&one.policy.full_name()));
+            self.inherited = without_repetitions(self.inherited.drain(..).chain(vanished));
+            if !policies.is_empty() {
                 self.copies.insert((*cluster).clone(), Copies { key: key.to_vec(), policies });
             }
         }

@@ -21,7 +21,7 @@ use isthmus_mesh::{
 use serde_json::json;
 use stateright::{Model, Property};
 
-use crate::{CLUSTERS, EAST, extra_steps, name, violation};
+use crate::{CLUSTERS, EAST, EUROPE, WEST, extra_steps, name, violation};
 
 const BUDGET: u8 = 3;
 
@@ -217,6 +217,16 @@ impl Model for Residency {
 #[test]
 fn promises_outlive_other_policies_mistakes_and_their_cluster() {
     assert_eq!(violation(Residency { fault: None, budget: BUDGET + extra_steps() }), None);
+}
+
+#[test]
+fn a_new_member_keeps_an_inherited_promise_if_it_misses_the_return_of_its_author() {
+    use Step::*;
+    let model = Residency { fault: None, budget: u8::MAX };
+    let joining = [MakeOperator(WEST), Learn(WEST), Rebuild(EUROPE), Learn(EUROPE)];
+    let steps = joining.into_iter().chain([MakeOperator(EAST), Learn(WEST), MakeOperator(WEST), Learn(EUROPE)]);
+    let mesh = steps.fold(model.init_states().remove(0), |mesh, step| model.next_state(&mesh, step).unwrap());
+    assert!(mesh.members[&EUROPE].keeps_promises);
 }
 
 #[test]
