@@ -136,6 +136,15 @@ fn a_rebuilt_majority_does_not_open_beside_an_active_cluster_that_has_lost_its_s
 }
 
 #[test]
+fn the_old_cluster_stays_closed_if_only_a_member_without_the_service_remembers_the_switchover() {
+    let story = [Cut(WEST), Force(WEST), Release(WEST), Uninstall];
+    let forced = story.iter().fold(World::serving(None), |world, step| world.after(*step).unwrap().settled());
+    let steps = [Kill(EAST), Heal(WEST), Exchange, Start(EAST), Rebuild(WEST), Join(WEST)];
+    let world = steps.iter().fold(forced, |world, step| world.after(*step).unwrap()).settled();
+    assert!(world.open_members().is_empty());
+}
+
+#[test]
 fn after_two_forced_switchovers_that_did_not_know_of_each_other() {
     assert_holds(World::serving(None), &forced_twice());
 }

@@ -166,8 +166,9 @@ impl Arbiter {
     fn awaited(&self, facts: &Facts) -> Vec<ClusterName> {
         let has_consented = |name: &ClusterName| facts.members.get(name).is_some_and(|one| self.has_consent_of(one));
         // Any cluster of the service may have been forced. A member without statements may be such a cluster.
-        let may_be_active = |member: &Member| !member.is_known || self.is_candidacy_contradicted_by(member);
-        let others = facts.members.iter().filter(|(name, member)| may_be_active(member) && !self.peers.contains(*name));
+        let may_know_better = |member: &Member| !member.is_known || self.is_contradicted_by(member);
+        let others =
+            facts.members.iter().filter(|(name, member)| may_know_better(member) && !self.peers.contains(*name));
         let needed = self.peers.iter().chain(others.map(|(name, _)| name));
         let missing: Vec<_> = needed.filter(|name| !has_consented(name)).cloned().collect();
         // One member proves that this cluster is still in the mesh. Two candidates cannot both have a majority.
@@ -182,9 +183,9 @@ impl Arbiter {
         facts.members.keys().filter(|name| !has_consented(name)).cloned().collect()
     }
 
-    /// A member keeps its decision when it loses its Service, and the voters may have consented before they heard of it.
-    fn is_candidacy_contradicted_by(&self, member: &Member) -> bool {
-        self.decision_in_force().is_none() && member.decision().is_some_and(|known| !is_over(&known, self.decision()))
+    /// A member keeps its decision when it loses its Service, and the other members may have consented before they heard of it.
+    fn is_contradicted_by(&self, member: &Member) -> bool {
+        member.decision().is_some_and(|known| !is_over(&known, self.decision()))
     }
 
     pub(super) fn has_consent_of(&self, member: &Member) -> bool {

@@ -8,9 +8,9 @@ use crate::{
     statement::single_active::Decision,
 };
 
-/// Returns true if a decision does not stand against a candidate that knows of this `end` of the mode.
-pub(super) fn is_over(decision: &Decision, end: Option<&Decision>) -> bool {
-    decision.ended_ms.is_some() || end.is_some_and(|end| end.includes(decision))
+/// Returns true if a decision has ended the mode, or is included in a `later` decision.
+pub(super) fn is_over(decision: &Decision, later: Option<&Decision>) -> bool {
+    decision.ended_ms.is_some() || later.is_some_and(|later| later.includes(decision))
 }
 
 impl Arbiter {
