@@ -260,7 +260,6 @@ impl State {
     pub(super) fn release(&mut self) {
         self.is_released = true;
         if self.wants_reset {
-            self.is_reset_buried = self.stream.has_window() && self.stream.outstanding() >= MIN_WINDOW;
             self.stream.legs().for_each(|leg| leg.reset());
             return self.close();
         }
@@ -279,6 +278,8 @@ impl State {
         if !self.is_open() {
             return;
         }
+        let has_unread_data = self.stream.has_window() && self.stream.outstanding() >= MIN_WINDOW;
+        self.is_reset_buried = self.is_released && has_unread_data && !self.stream.is_over();
         let is_orderly = self.stream.is_over() && self.stream.has_peer_ended();
         self.phase = if is_orderly { Phase::PeerLeft { has_written: false } } else { Phase::Failed };
         // These bytes may be the alert that tells the peer why.

@@ -162,6 +162,19 @@ async fn a_reset_behind_unread_data_reaches_the_server_on_a_new_leg() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_that_is_dropped_with_unread_data_in_both_directions_counts_as_a_buried_reset() {
+    run(async {
+        let (mut client, mut server) = connected_by_long_leg(&KeptBytes::default());
+        client.channel.write_all(&megabyte()).await.unwrap();
+        server.channel.write_all(&megabyte()).await.unwrap();
+        drop(client.channel);
+        sleep(Duration::from_millis(1)).await;
+        assert!(client.driver.is_reset_buried());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sender_does_not_wait_for_a_peer_of_version_1() {
     run(async {
         let (near, _far) = duplex(4 << 20);
