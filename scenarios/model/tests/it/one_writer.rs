@@ -2,6 +2,7 @@
 
 mod cluster;
 mod history;
+mod state;
 mod steps;
 mod world;
 
@@ -10,6 +11,7 @@ use stateright::{Model, Property};
 use self::{
     cluster::Fault,
     history::Breach,
+    state::State,
     steps::Step::{self, *},
     world::World,
 };
@@ -23,41 +25,43 @@ struct OneWriter {
 }
 
 impl Model for OneWriter {
-    type State = World;
+    type State = State;
     type Action = Step;
 
-    fn init_states(&self) -> Vec<World> {
-        vec![self.start.clone()]
+    fn init_states(&self) -> Vec<State> {
+        vec![self.start.clone().into()]
     }
 
-    fn actions(&self, world: &World, steps: &mut Vec<Step>) {
+    fn actions(&self, State(world): &State, steps: &mut Vec<Step>) {
         steps.extend(Step::all().filter(|step| step.is_free() || world.budget > 0));
     }
 
-    fn next_state(&self, world: &World, step: Step) -> Option<World> {
+    fn next_state(&self, State(world): &State, step: Step) -> Option<State> {
         let mut next = world.after(step)?;
         next.budget -= u8::from(!step.is_free());
-        Some(next)
+        Some(next.into())
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("only a switchover moves it", |_, world: &World| {
+            Property::always("only a switchover moves it", |_, State(world): &State| {
                 world.history.breach != Some(Breach::Moved)
             }),
-            Property::always("no second writer opens", |_, world: &World| {
+            Property::always("no second writer opens", |_, State(world): &State| {
                 world.history.breach != Some(Breach::SecondWriter)
             }),
-            Property::always("only a command ends the mode", |_, world: &World| {
+            Property::always("only a command ends the mode", |_, State(world): &State| {
                 world.history.breach != Some(Breach::Forgotten)
             }),
-            Property::always("the serving rival stays", |_, world: &World| {
+            Property::always("the serving rival stays", |_, State(world): &State| {
                 world.history.breach != Some(Breach::Displaced)
             }),
-            Property::always("the invisible is not dead", |_, world: &World| {
+            Property::always("the invisible is not dead", |_, State(world): &State| {
                 world.history.breach != Some(Breach::Usurped)
             }),
-            Property::always("a healed mesh opens", |_, world: &World| !world.is_healed() || world.opens_one_cluster()),
+            Property::always("a healed mesh opens", |_, State(world): &State| {
+                !world.is_healed() || world.opens_one_cluster()
+            }),
         ]
     }
 }

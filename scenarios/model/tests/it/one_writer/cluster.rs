@@ -12,6 +12,8 @@ use isthmus_mesh::{
 use crate::{CLUSTERS, EAST, name};
 
 const PROXY: &str = "db-0";
+/// The random numbers of the clusters begin here, above all terms and times.
+pub(super) const FIRST_NONCE: u64 = 1 << 56;
 
 /// A rule of release 0.4.0, which the model checker must find to be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -84,16 +86,17 @@ pub(super) struct Cluster {
     pub(super) is_expelled: bool,
     pub(super) is_settled: bool,
     pub(super) health: [ClusterHealth; 3],
-    /// Counts the starts of control and of the proxy. Their random numbers come from it.
-    starts: u64,
+    /// The source of the random numbers of control and of the proxy.
+    seed: u64,
 }
 
 impl Cluster {
     pub(super) fn new(index: usize) -> Self {
+        let seed = FIRST_NONCE + ((index as u64) << 48);
         Self {
             index,
             power: Power::Running,
-            arbiter: Arbiter::new(name(index), (index as u64) << 32),
+            arbiter: Arbiter::new(name(index), seed + 1),
             gate: Some(Gate::default()),
             disk: Disk { members: CLUSTERS.into(), ..Disk::default() },
             backups: vec![],
@@ -106,12 +109,11 @@ impl Cluster {
             is_expelled: false,
             is_settled: true,
             health: [ClusterHealth::Healthy; 3],
-            starts: 0,
+            seed,
         }
     }
 
     pub(super) fn restart_control(&mut self) {
-        self.starts += 1;
         self.arbiter = Arbiter::new(name(self.index), self.random());
         self.power = Power::Running;
         self.is_expelled = false;
@@ -119,12 +121,13 @@ impl Cluster {
     }
 
     pub(super) fn restart_proxy(&mut self) {
-        self.starts += 1;
         self.gate = Some(Gate::default());
     }
 
-    fn random(&self) -> u64 {
-        (self.index as u64) << 32 | self.starts << 16
+    /// Returns a new number, with room for an arbiter to count up from it.
+    fn random(&mut self) -> u64 {
+        self.seed += 1 << 16;
+        self.seed + 1
     }
 
     /// Returns true if its proxy has a fence, and accepts connections.
@@ -140,7 +143,10 @@ impl Cluster {
         self.arbiter.advance(&facts);
         self.gate = self.arbiter.fence(&facts).map(|fence| {
             let mut gate = self.gate.unwrap_or_else(|| Gate::of_new_policy(&fence, PROXY));
-            gate.follow(&fence, &name(self.index), fence.round.wrapping_add(self.random()));
+            // The gate keeps its ticket within a round. Drawing another one would keep the cluster from coming to rest.
+            let current = gate.report(false).filter(|report| report.round == fence.round);
+            let ticket = current.map_or_else(|| self.random(), |report| report.ticket);
+            gate.follow(&fence, &name(self.index), ticket);
             gate
         });
         self.store();
@@ -225,7 +231,7 @@ impl Cluster {
                 }
             }
             Fault::RecordEndsWithPolicy if facts.policy.is_none() && !self.has_service => {
-                self.arbiter = Arbiter::new(name(self.index), self.random());
+                self.arbiter = Arbiter::new(name(self.index), self.seed);
             }
             Fault::SilenceIsConsent if self.is_settled => {
                 facts.is_expelled = false;
