@@ -127,7 +127,7 @@ impl Carried {
     fn bytes(&self) -> u64 {
         let bytes_of = |tunnel: &Arc<Tunnel>| match self.direction {
             Direction::Upload => tunnel.connection.stats().bytes_delivered,
-            Direction::Download => tunnel.traffic.total().received,
+            Direction::Download => tunnel.traffic.received_without_lanes(),
         };
         self.tunnels.iter().map(bytes_of).sum()
     }

@@ -100,6 +100,11 @@ impl Traffic {
         self.sent_on_lanes.load(Ordering::Relaxed) + self.received_on_lanes.load(Ordering::Relaxed)
     }
 
+    /// Returns the bytes that have arrived on the tunnel's own connection.
+    pub(crate) fn received_without_lanes(&self) -> u64 {
+        self.total().received.saturating_sub(self.received_on_lanes.load(Ordering::Relaxed))
+    }
+
     /// Returns all bytes so far.
     #[must_use]
     pub fn total(&self) -> ByteCounts {
@@ -120,5 +125,19 @@ impl Traffic {
         let total = self.total();
         let before = std::mem::replace(&mut *recorded, total);
         ByteCounts { sent: total.sent - before.sent, received: total.received - before.received }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_lane_does_not_count_for_the_connection_of_its_tunnel() {
+        let traffic = Traffic::new(Arc::default());
+        traffic.add_received(10);
+        traffic.add_received_on_lane(1_000);
+        assert_eq!(traffic.total().received, 1_010);
+        assert_eq!(traffic.received_without_lanes(), 10);
     }
 }
