@@ -19,6 +19,7 @@ use isthmus_http::batching::Turn;
 use isthmus_runtime::tls::VerifiedPeer;
 use isthmus_wire::{
     frame::{self, Kind},
+    movable::BREAK_GRACE,
     tunnel::{Header, Reason, Refuse},
 };
 use prost::Message;
@@ -32,7 +33,6 @@ use tokio::{
 use crate::{
     context::Context,
     frame_reader,
-    pipe::BREAK_GRACE,
     refusal::refuse,
     splice::Pipes,
     transfers::Meter,

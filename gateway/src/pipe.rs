@@ -16,6 +16,7 @@ use std::{
 };
 
 use bytes::BytesMut;
+use isthmus_wire::movable::BREAK_GRACE;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt, DuplexStream},
     net::TcpStream,
@@ -27,8 +28,6 @@ pub use crate::transport::stream::RESET_CODE;
 
 /// The bytes that wait in each direction between a stream and a user of it in this process.
 const SOCKET_BUFFER: usize = 64 * 1024;
-/// How long the other proxy has to close a movable stream whose local proxy is gone.
-pub(crate) const BREAK_GRACE: Duration = Duration::from_secs(2);
 
 /// Writes `prefix` to `tcp`, and then copies until both directions have ended, or until `abort` gives a reason to reset
 /// them.

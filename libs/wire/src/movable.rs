@@ -7,6 +7,8 @@
 mod key;
 mod stream;
 
+use std::time::Duration;
+
 pub use self::{
     key::{StreamId, StreamKey, begins_resume},
     stream::{FIRST_BYTE, Move, Position, Stream, Violation},
@@ -17,3 +19,5 @@ pub use self::{
 pub const ALPN_OFFER: &[u8] = b"isthmus-movable/1";
 /// A client adds this name too, to offer version 2. A server agrees with [`Stream::agree_to_version_2`].
 pub const ALPN_OFFER_2: &[u8] = b"isthmus-movable/2";
+/// How long gateways go on delivering what a proxy has sent before its leg broke, so that the other proxy can close the stream.
+pub const BREAK_GRACE: Duration = Duration::from_secs(2);

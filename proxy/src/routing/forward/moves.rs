@@ -11,7 +11,7 @@ use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::
 use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::backoff::Backoff;
 use isthmus_wire::{
-    movable::{Move, Position},
+    movable::{BREAK_GRACE, Move, Position},
     tunnel::{Accept, Header},
 };
 use tokio::time::{Instant, timeout, timeout_at};
@@ -48,8 +48,6 @@ const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
 /// the same bytes again and again.
 const MAX_LOSSES: u32 = 16;
 const LOSS_WINDOW: Duration = Duration::from_secs(30);
-/// The time for which gateways still deliver what a proxy has sent before its reset.
-const RESET_GRACE: Duration = Duration::from_secs(2);
 /// The result of a move that has failed, in metrics.
 const RESET: &str = "reset";
 
@@ -262,7 +260,7 @@ impl Mover {
 
     /// Tells a server that has not read up to the reset. It would otherwise wait for a repair until the outage timeout.
     async fn repeat_reset(&mut self, position: Position) {
-        tokio::time::sleep(RESET_GRACE).await;
+        tokio::time::sleep(BREAK_GRACE).await;
         let Some(gateway) = self.gateway(Reason::Loss, None) else { return };
         // A server that has seen the reset refuses the leg.
         if let Ok(leg) = self.opener.open(&self.worker.shared, gateway, position, false).await {
