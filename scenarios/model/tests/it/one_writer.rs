@@ -126,6 +126,23 @@ fn with_a_forced_switchover_that_the_others_have_not_heard_of() {
 }
 
 #[test]
+fn a_forced_switchover_overtakes_a_planned_one_that_did_not_know_of_it() {
+    let steps = [
+        Cut(WEST),
+        Force(WEST),
+        Release(WEST),
+        Switch(EAST, EUROPE),
+        Release(EUROPE),
+        Kill(WEST),
+        Start(WEST),
+        Heal(WEST),
+    ];
+    let world = steps.iter().fold(World::serving(None), |world, step| world.after(*step).unwrap().settled());
+    assert_eq!(world.open_members(), [WEST]);
+    assert_eq!(world.history.breach, None);
+}
+
+#[test]
 fn after_a_reinstall_during_such_a_switchover() {
     assert_holds(World::serving(None), &[Cut(WEST), Force(WEST), Release(WEST), Uninstall]);
 }

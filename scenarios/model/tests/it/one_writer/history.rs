@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_mesh::statement::single_active::{Decision, Phase, Term};
+use isthmus_mesh::statement::single_active::{Decision, Fork, Phase, Term};
 
 use super::cluster::Cluster;
 use crate::{CLUSTERS, name};
@@ -26,14 +26,24 @@ pub(super) enum Breach {
 struct Choice {
     cluster: usize,
     term: Term,
+    timeline: Vec<Fork>,
     /// The clusters that have learnt of it, and have not lost their disk since.
     witnesses: BTreeSet<usize>,
+}
+
+impl Choice {
+    /// Returns true if a forced switchover has left the timeline on which `other` was made.
+    fn overtakes(&self, other: &Self) -> bool {
+        self.term.forced > other.term.forced && other.timeline.last().is_some_and(|head| self.timeline.contains(head))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     pub(super) breach: Option<Breach>,
     choice: Option<Choice>,
+    /// An earlier choice that replaces `choice` once the clusters hear of it.
+    overtaking: Option<Choice>,
     /// The clusters that have run ever since a switchover was forced. They may not have heard of it.
     passed_over: BTreeSet<usize>,
     /// The clusters whose disk has had a decision.
@@ -51,7 +61,11 @@ impl History {
     pub(super) fn choose(&mut self, author: &Cluster) {
         let record = author.arbiter.record();
         let cluster = CLUSTERS.into_iter().find(|cluster| name(*cluster) == record.active).unwrap();
-        self.choice = Some(Choice { cluster, term: record.term, witnesses: [author.index].into() });
+        let timeline = author.arbiter.decision().map(|decision| decision.timeline.clone()).unwrap_or_default();
+        let choice = Choice { cluster, term: record.term, timeline, witnesses: [author.index].into() };
+        let mut earlier = self.choice.take().into_iter().chain(self.overtaking.take());
+        self.overtaking = earlier.find(|earlier| earlier.overtakes(&choice));
+        self.choice = Some(choice);
     }
 
     /// Notes that all processes of a cluster have started anew.
@@ -91,9 +105,13 @@ impl History {
         let is_remembered = |choice: &Choice| {
             choice.witnesses.contains(&after.index) || members.iter().any(|one| choice.witnesses.contains(&one.index))
         };
+        let is_overtaking =
+            |choice: &Choice| choice.cluster == after.index && choice.term <= after.arbiter.record().term;
+        let is_other_chosen =
+            self.choice.as_ref().is_some_and(|choice| choice.cluster != after.index && is_remembered(choice));
         if members.iter().any(|other| other.is_open()) {
             self.breach = Some(Breach::SecondWriter);
-        } else if self.choice.as_ref().is_some_and(|choice| choice.cluster != after.index && is_remembered(choice)) {
+        } else if is_other_chosen && !self.overtaking.as_ref().is_some_and(is_overtaking) {
             self.breach = Some(Breach::Moved);
         } else {
             self.choose(after);
