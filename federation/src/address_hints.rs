@@ -40,6 +40,8 @@ impl Hint {
 pub(crate) struct AddressHints {
     file: PathBuf,
     hints: Mutex<BTreeMap<String, Hint>>,
+    /// The address at which this process has last opened a session with each cluster.
+    pub(crate) last_reached: Mutex<BTreeMap<String, String>>,
 }
 
 impl AddressHints {
@@ -49,7 +51,7 @@ impl AddressHints {
             tracing::warn!(%error, "the addresses from `isthmus cluster address` are lost; give them again");
             None
         });
-        Self { file, hints: Mutex::new(stored.unwrap_or_default()) }
+        Self { file, hints: Mutex::new(stored.unwrap_or_default()), last_reached: Mutex::default() }
     }
 
     /// Returns the addresses that were given for a member, unless they are superseded.

@@ -32,11 +32,14 @@ impl Member {
     }
 
     /// Returns the addresses at which to dial a member: those that an operator has given, those that its cluster has
-    /// published for its gateways, and those in its join entry, which may be out of date.
+    /// published for its gateways, that of the last session, and those in its join entry, which may be out of date.
     pub(super) fn dial_addresses(&self, record: &MemberRecord) -> GatewayAddresses {
         let published = self.store.gateway_addresses(&record.cluster);
         let given = self.address_hints.current(record, &published);
-        let around = |published: &[String]| distinct(given.iter().chain(published).chain(&record.addresses));
+        // If a cluster publishes a wrong address, a member without an open port could otherwise never hear the correction.
+        let last = self.address_hints.last_reached.lock().get(&record.cluster).cloned();
+        let around =
+            |published: &[String]| distinct(given.iter().chain(published).chain(&last).chain(&record.addresses));
         GatewayAddresses { udp: around(&published.gateways.udp), tcp: around(&published.gateways.tcp) }
     }
 

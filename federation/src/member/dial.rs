@@ -61,6 +61,7 @@ async fn dial_member(member: Arc<Member>, cluster: String, errors: &DialErrors) 
         };
         match member.open_session(&cluster, &mut connection).await {
             Ok((session, frames)) => {
+                member.address_hints.last_reached.lock().insert(cluster.clone(), connection.address.clone());
                 member.serve_session(&cluster, session, frames).await;
                 break;
             }
