@@ -37,16 +37,22 @@ pub struct PublicAddress {
 
 impl PublicAddress {
     /// Returns where the gateway listens. A public address may belong to a router, or change, so the gateway listens on
-    /// all addresses of its family.
+    /// all addresses of its family. A name may have addresses of both families.
     #[must_use]
     pub fn listen_address(&self) -> SocketAddr {
         let address = match self.host.parse::<IpAddr>() {
             Ok(address) if address.is_loopback() => address,
             Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+            Err(_) if has_dual_stack() => Ipv6Addr::UNSPECIFIED.into(),
             Ok(IpAddr::V4(_)) | Err(_) => Ipv4Addr::UNSPECIFIED.into(),
         };
         SocketAddr::new(address, self.port)
     }
+}
+
+/// Returns true if the kernel has IPv6, and its IPv6 sockets take IPv4 too.
+fn has_dual_stack() -> bool {
+    std::fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|setting| setting.trim() == "0")
 }
 
 impl FromStr for PublicAddress {
@@ -82,7 +88,8 @@ mod tests {
     #[test]
     fn a_public_address_has_a_port_and_a_place_to_listen() {
         let parse = |text: &str| text.parse::<PublicAddress>().map(|at| format!("{at} {}", at.listen_address()));
-        assert_eq!(parse("vm.example.com").unwrap(), "vm.example.com:15443 0.0.0.0:15443");
+        let all = if has_dual_stack() { "[::]" } else { "0.0.0.0" };
+        assert_eq!(parse("vm.example.com").unwrap(), format!("vm.example.com:15443 {all}:15443"));
         assert_eq!(parse("192.0.2.7:443").unwrap(), "192.0.2.7:443 0.0.0.0:443");
         assert_eq!(parse("2001:db8::7").unwrap(), "[2001:db8::7]:15443 [::]:15443");
         assert_eq!(parse("[2001:db8::7]:443").unwrap(), "[2001:db8::7]:443 [::]:443");
