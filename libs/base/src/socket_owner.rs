@@ -22,6 +22,8 @@ const REQUEST: u16 = 1;
 const TCP: u8 = 6;
 /// The length of an `nlmsghdr` and of an `inet_diag_req_v2`.
 const LENGTHS: (usize, usize) = (16, 56);
+/// `TCP_FIN_WAIT1`.
+const FIN_WAIT1: u8 = 4;
 /// `TCP_LISTEN`.
 const LISTENING: u8 = 10;
 /// The positions of `idiag_state`, `idiag_uid` and `idiag_inode` in a response: `nlmsghdr`, then `inet_diag_msg`.
@@ -40,18 +42,29 @@ impl SocketOwners {
     /// # Errors
     /// If neither netlink nor `/proc` answers.
     pub fn find(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
+        Ok(self.look_up(from, to)?.filter(|owner| owner.inode != 0).map(|owner| owner.user))
+    }
+
+    /// Returns the user that the kernel shows for a socket whose FIN is not acknowledged yet. Older kernels show root for
+    /// every socket that its process has closed, so the caller must know that this kernel does not.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    pub fn find_closing(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
+        Ok(self.look_up(from, to)?.filter(|owner| owner.is_closing).map(|owner| owner.user))
+    }
+
+    fn look_up(&mut self, from: SocketAddr, to: SocketAddr) -> io::Result<Option<Owner>> {
         let from = canonical(from);
         let to = canonical(to);
         match self.ask(from, to) {
-            Ok(Some(Owner { inode: 0, .. })) => Ok(None),
-            Ok(Some(owner)) => Ok(Some(owner.user)),
+            Ok(Some(owner)) => Ok(Some(owner)),
             // A kernel without the module tcp_diag gives the same error as for an unknown socket, but for our own end too.
             // Reading the table takes as long as the machine has connections.
             Ok(None) if matches!(self.ask(to, from), Ok(Some(_))) => Ok(None),
             Ok(None) | Err(_) => {
                 let file = if from.is_ipv4() { "/proc/net/tcp" } else { "/proc/net/tcp6" };
-                let owner = find_in_table(&std::fs::read_to_string(file)?, from, to);
-                Ok(owner.filter(|owner| owner.inode != 0).map(|owner| owner.user))
+                Ok(find_in_table(&std::fs::read_to_string(file)?, from, to))
             }
         }
     }
@@ -78,6 +91,7 @@ impl SocketOwners {
 struct Owner {
     user: u32,
     inode: u64,
+    is_closing: bool,
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {
@@ -122,7 +136,7 @@ fn parse_response(response: &[u8]) -> Result<Option<Owner>, Errno> {
     let (user, inode) = number(USER).zip(number(INODE)).ok_or(Errno::BADMSG)?;
     // Without such a connection, the kernel answers with a listener on that port. Its owner has not connected.
     let inode = if response.get(STATE) == Some(&LISTENING) { 0 } else { inode.into() };
-    Ok(Some(Owner { user, inode }))
+    Ok(Some(Owner { user, inode, is_closing: response.get(STATE) == Some(&FIN_WAIT1) }))
 }
 
 /// Finds a socket in the text of `/proc/net/tcp` or `tcp6`.
@@ -132,7 +146,9 @@ fn find_in_table(table: &str, from: SocketAddr, to: SocketAddr) -> Option<Owner>
     table.lines().find_map(|line| {
         let fields: Vec<_> = line.split_whitespace().collect();
         let is_wanted = fields.get(1) == Some(&from.as_str()) && fields.get(2) == Some(&to.as_str());
-        let owner = || Some(Owner { user: fields.get(7)?.parse().ok()?, inode: fields.get(9)?.parse().ok()? });
+        let is_closing = u8::from_str_radix(fields.get(3)?, 16) == Ok(FIN_WAIT1);
+        let owner =
+            || Some(Owner { user: fields.get(7)?.parse().ok()?, inode: fields.get(9)?.parse().ok()?, is_closing });
         is_wanted.then(owner).flatten()
     })
 }
@@ -185,7 +201,7 @@ mod tests {
         let from = "127.0.0.1:22".parse().unwrap();
         let to = "127.0.0.2:40000".parse().unwrap();
         if cfg!(target_endian = "little") {
-            assert_eq!(find_in_table(line, from, to), Some(Owner { user: 1000, inode: 4711 }));
+            assert_eq!(find_in_table(line, from, to), Some(Owner { user: 1000, inode: 4711, is_closing: false }));
         }
         assert_eq!(find_in_table(line, to, from), None);
     }

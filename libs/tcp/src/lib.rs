@@ -1,0 +1,15 @@
+//! What Linux can tell about TCP beyond the bytes of a connection. On other systems the crate is empty.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`probe`] | whether a port is open, without a connection that its server would see |
+//! | [`peer`] | which user has opened a connection, even if that user has closed it since |
+//! | [`nftables`], [`netlink`] | messages to the kernel |
+
+#![cfg(target_os = "linux")]
+
+pub mod netlink;
+pub mod nftables;
+pub mod peer;
+pub mod probe;
+mod saved_syn;

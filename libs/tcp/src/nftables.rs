@@ -1,0 +1,262 @@
+//! Writes a chain of nftables over netlink, so the machine needs no `nft`. The numbers are those of
+//! `linux/netfilter/nf_tables.h`, and `nft --debug=netlink` prints the expressions of a rule.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
+
+use crate::netlink::{self, LOOPBACK_INDEX, attribute, encode};
+
+const NFT_MSG_NEWTABLE: u16 = 0;
+const NFT_MSG_DELTABLE: u16 = 2;
+const NFT_MSG_NEWCHAIN: u16 = 3;
+const NFT_MSG_NEWRULE: u16 = 6;
+const NLA_F_NESTED: u16 = 0x8000;
+const NF_INET_PRE_ROUTING: u32 = 0;
+const NF_INET_POST_ROUTING: u32 = 4;
+const NF_IP_PRI_MANGLE: i32 = -150;
+const NF_DROP: u32 = 0;
+const NF_ACCEPT: u32 = 1;
+const NFT_REG_VERDICT: u32 = 0;
+const NFT_REG_1: u32 = 1;
+const NFT_REG_2: u32 = 2;
+const NFT_CMP_EQ: u32 = 0;
+const NFT_CMP_NEQ: u32 = 1;
+const NFT_META_MARK: u32 = 3;
+const NFT_META_OIF: u32 = 5;
+const NFT_META_SKUID: u32 = 10;
+const NFT_META_NFPROTO: u32 = 15;
+const NFT_META_L4PROTO: u32 = 16;
+const NFT_PAYLOAD_NETWORK_HEADER: u32 = 1;
+const NFT_PAYLOAD_TRANSPORT_HEADER: u32 = 2;
+const NFT_PAYLOAD_CSUM_INET: u32 = 1;
+const NFT_SOCKET_TRANSPARENT: u32 = 0;
+
+const IPPROTO_TCP: u8 = 6;
+const TCP_FLAGS_OFFSET: u32 = 13;
+const TCP_CHECKSUM_OFFSET: u32 = 16;
+const SYN: u8 = 0x02;
+const ACK: u8 = 0x10;
+
+/// A netlink attribute, with the number that its place in the header's enum gives it.
+#[derive(Clone)]
+enum Field {
+    Number(u16, u32),
+    Text(u16, &'static str),
+    Bytes(u16, Vec<u8>),
+    Nested(u16, Vec<Field>),
+}
+
+use Field::{Bytes, Nested, Number, Text};
+
+/// A list of expressions. Each method adds the expressions for the words of `nft` in its comment.
+#[derive(Default)]
+pub struct Rule(Vec<Field>);
+
+impl Rule {
+    /// `meta l4proto tcp`
+    pub fn tcp(self) -> Self {
+        self.load_meta(NFT_META_L4PROTO).compare(NFT_CMP_EQ, &[IPPROTO_TCP])
+    }
+
+    /// `tcp flags & (syn | ack) != syn`
+    pub fn tcp_after_syn(self) -> Self {
+        self.tcp()
+            .load_payload(NFT_PAYLOAD_TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1)
+            .bitwise(1, &[SYN | ACK], &[0])
+            .compare(NFT_CMP_NEQ, &[SYN])
+    }
+
+    /// `meta l4proto != tcp`
+    pub(crate) fn not_tcp(self) -> Self {
+        self.load_meta(NFT_META_L4PROTO).compare(NFT_CMP_NEQ, &[IPPROTO_TCP])
+    }
+
+    /// `oif != lo`
+    pub(crate) fn not_to_loopback(self) -> Self {
+        self.load_meta(NFT_META_OIF).compare(NFT_CMP_NEQ, &LOOPBACK_INDEX.to_ne_bytes())
+    }
+
+    /// `meta skuid != 4294967295`, which is the number of no user.
+    pub(crate) fn has_user(self) -> Self {
+        self.load_meta(NFT_META_SKUID).compare(NFT_CMP_NEQ, &[0xFF; 4])
+    }
+
+    /// `meta skuid & BIT != 0`
+    pub(crate) fn user_has_bit(self, bit: u32) -> Self {
+        self.load_meta(NFT_META_SKUID).bitwise(4, &bit.to_ne_bytes(), &[0; 4]).compare(NFT_CMP_NEQ, &[0; 4])
+    }
+
+    /// `tcp FIELD set VALUE`
+    pub(crate) fn set_tcp_field(self, offset: u8, value: &[u8]) -> Self {
+        self.tcp().load_value(NFT_REG_1, value).store_in_tcp_header(offset, value.len() as u32)
+    }
+
+    /// `tcp FIELD set tcp FIELD | BIT`, for a field of four bytes.
+    pub(crate) fn set_tcp_bit(self, offset: u8, bit: u32) -> Self {
+        self.tcp()
+            .load_payload(NFT_PAYLOAD_TRANSPORT_HEADER, offset.into(), 4)
+            .bitwise(4, &(!bit).to_be_bytes(), &bit.to_be_bytes())
+            .store_in_tcp_header(offset, 4)
+    }
+
+    /// `meta mark MARK`
+    pub fn mark(self, mark: u32) -> Self {
+        self.load_meta(NFT_META_MARK).compare(NFT_CMP_EQ, &mark.to_ne_bytes())
+    }
+
+    /// `ip daddr ADDRESS/LENGTH` or `ip6 daddr ADDRESS/LENGTH`. The length must be a multiple of 8.
+    pub fn destination(self, address: IpAddr, prefix_length: u8) -> Self {
+        let (family, mut prefix) = encode(address);
+        let bytes = prefix_length / 8;
+        prefix.truncate(bytes.into());
+        let offset = if address.is_ipv4() { 16 } else { 24 };
+        self.load_meta(NFT_META_NFPROTO)
+            .compare(NFT_CMP_EQ, &[family])
+            .load_payload(NFT_PAYLOAD_NETWORK_HEADER, offset, bytes.into())
+            .compare(NFT_CMP_EQ, &prefix)
+    }
+
+    /// `socket transparent 0`
+    pub fn has_ordinary_socket(self) -> Self {
+        self.expression("socket", &[Number(1, NFT_SOCKET_TRANSPARENT), Number(2, NFT_REG_1)]).compare(NFT_CMP_EQ, &[0])
+    }
+
+    /// `tproxy ip to LISTENER` or `tproxy ip6 to LISTENER`
+    pub fn tproxy(self, listener: SocketAddr) -> Self {
+        let (family, address) = encode(listener.ip());
+        self.load_value(NFT_REG_1, &address)
+            .load_value(NFT_REG_2, &listener.port().to_be_bytes())
+            .expression("tproxy", &[Number(1, family.into()), Number(2, NFT_REG_1), Number(3, NFT_REG_2)])
+    }
+
+    /// `log group GROUP queue-threshold 1`
+    pub fn log(self, group: u16) -> Self {
+        self.expression("log", &[Bytes(1, group.to_be_bytes().into()), Bytes(4, 1u16.to_be_bytes().into())])
+    }
+
+    /// `accept`
+    pub fn accept(self) -> Self {
+        self.verdict(NF_ACCEPT)
+    }
+
+    /// `drop`
+    pub fn discard(self) -> Self {
+        self.verdict(NF_DROP)
+    }
+
+    fn verdict(self, code: u32) -> Self {
+        let verdict = Nested(2, vec![Number(1, code)]);
+        self.expression("immediate", &[Number(1, NFT_REG_VERDICT), Nested(2, vec![verdict])])
+    }
+
+    fn load_value(self, register: u32, value: &[u8]) -> Self {
+        self.expression("immediate", &[Number(1, register), data(2, value)])
+    }
+
+    fn load_meta(self, key: u32) -> Self {
+        self.expression("meta", &[Number(1, NFT_REG_1), Number(2, key)])
+    }
+
+    fn load_payload(self, header: u32, offset: u32, length: u32) -> Self {
+        self.expression("payload", &[Number(1, NFT_REG_1), Number(2, header), Number(3, offset), Number(4, length)])
+    }
+
+    fn store_in_tcp_header(self, offset: u8, length: u32) -> Self {
+        let fields = [
+            Number(2, NFT_PAYLOAD_TRANSPORT_HEADER),
+            Number(3, offset.into()),
+            Number(4, length),
+            Number(5, NFT_REG_1),
+            Number(6, NFT_PAYLOAD_CSUM_INET),
+            Number(7, TCP_CHECKSUM_OFFSET),
+        ];
+        self.expression("payload", &fields)
+    }
+
+    fn bitwise(self, length: u32, mask: &[u8], xor: &[u8]) -> Self {
+        let fields = [Number(1, NFT_REG_1), Number(2, NFT_REG_1), Number(3, length), data(4, mask), data(5, xor)];
+        self.expression("bitwise", &fields)
+    }
+
+    fn compare(self, operator: u32, value: &[u8]) -> Self {
+        self.expression("cmp", &[Number(1, NFT_REG_1), Number(2, operator), data(3, value)])
+    }
+
+    fn expression(mut self, name: &'static str, fields: &[Field]) -> Self {
+        self.0.push(Nested(1, vec![Text(1, name), Nested(2, fields.into())]));
+        self
+    }
+}
+
+/// The only chain of a table.
+#[derive(Clone, Copy)]
+pub struct Chain {
+    table: &'static str,
+    name: &'static str,
+    hook: u32,
+}
+
+impl Chain {
+    /// Describes a chain that sees each arriving packet before routing.
+    pub const fn prerouting(table: &'static str, name: &'static str) -> Self {
+        Self { table, name, hook: NF_INET_PRE_ROUTING }
+    }
+
+    /// Describes a chain that sees each leaving packet after routing.
+    pub(crate) const fn postrouting(table: &'static str, name: &'static str) -> Self {
+        Self { table, name, hook: NF_INET_POST_ROUTING }
+    }
+
+    fn creation(self, rules: Vec<Rule>) -> io::Result<Vec<(u16, Vec<u8>)>> {
+        let hook = vec![Number(1, self.hook), Number(2, NF_IP_PRI_MANGLE.cast_unsigned())];
+        let chain = [Text(1, self.table), Text(3, self.name), Nested(4, hook), Text(7, "filter")];
+        let mut changes =
+            vec![(NFT_MSG_NEWTABLE, serialize(&[Text(1, self.table)])?), (NFT_MSG_NEWCHAIN, serialize(&chain)?)];
+        for Rule(expressions) in rules {
+            let rule = [Text(1, self.table), Text(2, self.name), Nested(4, expressions)];
+            changes.push((NFT_MSG_NEWRULE, serialize(&rule)?));
+        }
+        Ok(changes)
+    }
+
+    /// The table is created first, because deleting a missing table is an error.
+    fn deletion(self) -> io::Result<Vec<(u16, Vec<u8>)>> {
+        let table = serialize(&[Text(1, self.table)])?;
+        Ok(vec![(NFT_MSG_NEWTABLE, table.clone()), (NFT_MSG_DELTABLE, table)])
+    }
+}
+
+/// Creates a chain in the network namespace of the calling thread.
+pub fn install(chain: Chain, rules: Vec<Rule>) -> io::Result<()> {
+    netlink::change_nftables(&chain.creation(rules)?)
+}
+
+/// As [`install`], but deletes an earlier table of that name in the same step.
+pub(crate) fn replace(chain: Chain, rules: Vec<Rule>) -> io::Result<()> {
+    netlink::change_nftables(&[chain.deletion()?, chain.creation(rules)?].concat())
+}
+
+/// Deletes the table of a chain, if it exists.
+pub(crate) fn remove(chain: Chain) -> io::Result<()> {
+    netlink::change_nftables(&chain.deletion()?)
+}
+
+/// Returns a field that holds an `NFTA_DATA_VALUE`.
+fn data(kind: u16, value: &[u8]) -> Field {
+    Nested(kind, vec![Bytes(1, value.into())])
+}
+
+fn serialize(fields: &[Field]) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![];
+    for field in fields {
+        bytes.extend(match field {
+            Number(kind, number) => attribute(*kind, &number.to_be_bytes())?,
+            Text(kind, text) => attribute(*kind, format!("{text}\0").as_bytes())?,
+            Bytes(kind, value) => attribute(*kind, value)?,
+            Nested(kind, fields) => attribute(kind | NLA_F_NESTED, &serialize(fields)?)?,
+        });
+    }
+    Ok(bytes)
+}
