@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use isthmus_args::ProxyArgs;
 use isthmus_mesh::interception::SIDECAR_ID;
-use isthmus_proxy::pod;
+use isthmus_proxy::{Options, pod};
 use isthmus_runtime::process;
 
 use crate::program::{load_config, use_cluster_domain_of_pod};
@@ -13,12 +13,12 @@ use crate::program::{load_config, use_cluster_domain_of_pod};
 /// # Errors
 /// Fails if the configuration is invalid, an address is in use, or the sidecar fails.
 pub fn run(args: &ProxyArgs) -> Result<()> {
-    let config: isthmus_proxy::Config = match &args.config {
-        Some(file) => load_config(file, isthmus_proxy::Config::load)?,
-        None => config_from_pod()?,
+    let (config, options) = match &args.config {
+        Some(file) => load_config(file, Options::load_with_config)?,
+        None => (config_from_pod()?, Options::default()),
     };
     process::prepare("proxy", config.common.log.as_deref())?;
-    Ok(isthmus_proxy::run(config)?)
+    Ok(isthmus_proxy::run_with(config, options)?)
 }
 
 /// Returns the configuration of the sidecar in this pod.

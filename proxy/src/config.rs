@@ -1,6 +1,7 @@
 //! The configuration of a sidecar.
 
 pub(crate) mod labels;
+pub(crate) mod options;
 pub mod pod;
 pub mod probe;
 
@@ -64,7 +65,7 @@ pub struct Config {
     #[serde(default)]
     #[serde(rename = "probe")]
     pub readiness_port: Option<u16>,
-    /// If present, the probe is a GET request for this path, and not only a connection.
+    /// If present, the probe is a GET request for this path, and not only a check of the port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_path: Option<String>,
     /// Local ports that lead to services, for the users of the application.
@@ -164,7 +165,7 @@ fn resolv_conf() -> PathBuf {
 }
 
 impl Config {
-    /// Reads a configuration file. Both programs call this function, so its large deserializer is compiled once.
+    /// Reads a configuration file that has no [`Options`](crate::Options).
     ///
     /// # Errors
     /// [`ConfigError`], with file, line, field and reason.

@@ -57,9 +57,9 @@ mod tls;
 mod upstream;
 mod worker;
 
-pub use config::{AccessLog, ApplicationMetrics, Config, Format, Ingress, Listener, pod, probe};
+pub use config::{AccessLog, ApplicationMetrics, Config, Format, Ingress, Listener, options::Options, pod, probe};
 pub use error::Error;
-pub use run::{run, serve};
+pub use run::{run, run_with, serve, serve_with};
 
 /// The parsers that the fuzz targets call.
 pub mod parsers {

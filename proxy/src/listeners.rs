@@ -14,6 +14,7 @@ mod transparent;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
+use futures_util::future::OptionFuture;
 use isthmus_http::{Method, Refusal, Request, Response, Service, Transport};
 use isthmus_mesh::{
     model::{filter::Direction, port_protocol},
@@ -49,7 +50,10 @@ use crate::{
     snapshot::ServiceState,
     telemetry::details::Downstream,
     upstream::inner_protocol::InnerProtocol,
-    worker::Worker,
+    worker::{
+        Worker,
+        program_end::{Program, Uploads},
+    },
 };
 
 /// A client that sends nothing for this time may wait for the server to speak first.
@@ -94,8 +98,8 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
     // Requests at the explicit proxy are sent in the name of this workload, so it cannot be reached from outside. A pod
     // has its loopback address for itself. On a host, other users have it too.
     let address = if capture.is_some() { listen::loopback(common.address) } else { common.local_address() };
-    let users = Rc::new(ApplicationUsers::new(&worker.shared.config)?);
-    accept(&worker, bind(SocketAddr::new(address, ports::EXPLICIT_PROXY))?, {
+    let users = Rc::new(ApplicationUsers::new(&worker.shared)?);
+    accept(&worker, users.guard(bind(SocketAddr::new(address, ports::EXPLICIT_PROXY))?), {
         let users = Rc::clone(&users);
         move |worker, stream| {
             let is_allowed = users.allow(&stream);
@@ -186,7 +190,16 @@ async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: 
     {
         patches.options.strips_host_port = None;
     }
-    serve_http(stream, OutboundService { worker, entry, downstream }, patches, shutdown).await;
+    let socket = shared.config.application_socket.as_deref();
+    let program = socket.map(|socket| Program { drain: &shared.drain, socket, is_client: true });
+    let uploads = program.map(|_| Uploads::default());
+    let abandoned = uploads.clone().zip(program).map(|(uploads, program)| Box::pin(uploads.abandoned_by(program)));
+    let service = OutboundService { worker, entry, downstream, uploads };
+    tokio::select! {
+        biased;
+        () = serve_http(stream, service, patches, shutdown) => {}
+        Some(()) = OptionFuture::from(abandoned) => {}
+    }
 }
 
 #[derive(Clone)]
@@ -194,11 +207,16 @@ struct OutboundService {
     worker: Rc<Worker>,
     entry: Rc<ClientEntry>,
     downstream: Rc<Downstream>,
+    /// `None`: the application is no program of `isthmus run`.
+    uploads: Option<Uploads>,
 }
 
 impl Service for OutboundService {
     fn call(&self, request: Request) -> impl Future<Output = Response> + 'static {
-        let Self { worker, entry, downstream } = self.clone();
+        let Self { worker, entry, downstream, uploads } = self.clone();
+        if let Some(uploads) = uploads {
+            uploads.note(&request);
+        }
         async move {
             if request.head.method == Method::CONNECT && matches!(*entry, ClientEntry::ExplicitProxy) {
                 return connect::serve(worker, downstream, request).await;

@@ -17,6 +17,7 @@ use crate::{
     config::{
         Config,
         labels::Labels,
+        options::Options,
         pod::{LABELS_PATH, parse_pairs},
     },
     error::Error,
@@ -32,7 +33,7 @@ use crate::{
     },
     telemetry::{Metrics, PeerLabels, metadata, outputs::Outputs},
     upstream::connect::Connector,
-    worker::Shared,
+    worker::{Shared, faults::Faults, in_flight, program_end},
 };
 
 /// Time between two looks at the certificate files of listeners.
@@ -43,11 +44,19 @@ const FILE_INTERVAL: Duration = Duration::from_secs(5);
 /// # Errors
 /// Fails if another process uses the address, if enrolment fails, or if a port cannot be bound.
 pub fn run(config: Config) -> Result<(), Error> {
+    run_with(config, Options::default())
+}
+
+/// Does what [`run`] does, with options.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(config: Config, options: Options) -> Result<(), Error> {
     let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::io("cannot start the runtime"))?;
-    let grace = Duration::from_secs(config.drain_deadline_seconds.into());
     let outcome = runtime.block_on(async {
-        let drain = Drain::from_signals(grace).map_err(Error::io("cannot listen for signals"))?;
-        serve(config, drain).await
+        // `serve_with` sets the deadline.
+        let drain = Drain::from_signals(Duration::MAX).map_err(Error::io("cannot listen for signals"))?;
+        serve_with(config, options, drain).await
     });
     runtime.shutdown_background();
     outcome
@@ -58,6 +67,14 @@ pub fn run(config: Config) -> Result<(), Error> {
 /// # Errors
 /// As [`run`].
 pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
+    serve_with(config, Options::default(), drain).await
+}
+
+/// Does what [`serve`] does, with options.
+///
+/// # Errors
+/// As [`run`].
+pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
     config.check_cluster_proxy()?;
     let admin = Admin::bind(&config.common, "proxy")?;
     let registry = metrics::registry("proxy")?;
@@ -70,7 +87,8 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let needs_istio = config.existing_istio_token().is_some();
     let has_istio_certificate = needs_istio.then(|| readiness.require("certificate from Istio's CA"));
     ingress::drain::fail_readiness_on_drain(&config, &readiness, &drain);
-    drain.close_after(Duration::from_secs(config.drain_deadline_seconds.into()));
+    let grace = Duration::from_secs(config.drain_deadline_seconds.into());
+    tokio::spawn(program_end::close_at_deadline(drain.clone(), config.application_socket.clone(), grace));
     let (trace_sender, trace_receiver) = trace::channel();
     let duties = Duties { traces: trace_receiver, exports, keys: jwks::Fetcher::new(&registry)? };
     let dump = ConfigDump::default();
@@ -79,8 +97,14 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
         move || control_client::dump_as_json(&dump)
     });
     let admin = admin.router(description::routes(&config, description::fixed_listeners(&config), labels.clone()));
+    let connections = Arc::new(std::sync::OnceLock::new());
+    let admin = admin.router(in_flight::routes(Arc::clone(&connections)));
     let admin = admin.health(probes::routes(&config.probes, config.application, config.capture));
     let mut admin = admin.metrics(metrics.clone());
+    let faults = config.application_socket.is_some().then(Faults::new);
+    if let Some(faults) = faults.clone() {
+        admin = admin.commands(faults.routes());
+    }
     if config.ingress.is_some() {
         admin = admin.health(ingress::serving::routes(Arc::clone(&dump), readiness.clone()));
     }
@@ -103,6 +127,11 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     let own_address = (!is_in_pod).then_some(config.common.address);
     let connector = Connector::new(identity.clone(), &metadata).with_own_address(own_address);
     let shared = Shared::new(config.clone(), labels, connector, peer_labels, outputs, Arc::default(), drain.clone());
+    connections.get_or_init(|| shared.in_flight.clone());
+    shared.options.get_or_init(|| options);
+    if let Some(faults) = faults {
+        shared.faults.get_or_init(|| faults);
+    }
     let (name, node) = (config.common.name.clone(), config.node.clone());
     let hello = feed::Hello { role: config.feed_role(), name, node };
     let cache = config.common.state_dir.join("feed");
@@ -110,7 +139,7 @@ pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
     shared.reporter.get_or_init(|| reporter.clone());
     tokio::spawn(control_client::follow_feed(Arc::clone(&shared), updates, dump, has_feed));
     tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender));
-    tokio::spawn(control_client::register(config, readiness, reporter.clone(), drain.clone()));
+    tokio::spawn(control_client::register(Arc::clone(&shared), readiness, reporter.clone(), drain.clone()));
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
     if let Some(condition) = has_istio_certificate {
         tokio::spawn(Arc::clone(&shared).renew_istio_certificate(certificates));

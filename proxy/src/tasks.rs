@@ -6,6 +6,7 @@ pub(crate) mod control_client;
 pub(crate) mod description;
 pub(crate) mod export;
 pub(crate) mod gateway_client;
+mod health_check;
 mod open_connections;
 mod pod_probes;
 mod refusals;

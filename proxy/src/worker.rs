@@ -4,12 +4,14 @@
 pub(crate) mod admissions;
 pub(crate) mod close_reason;
 pub(crate) mod connections;
+pub(crate) mod faults;
 pub(crate) mod filters;
 pub(crate) mod gates;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
 pub(crate) mod pod_health;
 pub(crate) mod policies;
+pub(crate) mod program_end;
 mod readiness;
 mod rotation;
 pub(crate) mod routed;
@@ -19,7 +21,7 @@ mod script_versions;
 use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeMap,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     rc::Rc,
     sync::{
         Arc, OnceLock,
@@ -27,7 +29,7 @@ use std::{
     },
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use isthmus_http::Transport;
 use isthmus_mesh::{interception::InterceptionMode, model::CapturedPorts, name::ClusterName};
 use isthmus_runtime::{
@@ -55,7 +57,7 @@ use self::{
 };
 use crate::{
     clock::now,
-    config::{Config, labels::Labels},
+    config::{Config, labels::Labels, options::Options},
     jwt::KeyStore,
     snapshot::{Replaced, Snapshot},
     telemetry::{
@@ -84,6 +86,10 @@ pub(crate) struct Shared {
     /// Tells the workloads of a process apart.
     pub(crate) id: u64,
     pub(crate) config: Config,
+    /// A sidecar sets them before it starts any task. Other proxies have the defaults.
+    pub(crate) options: OnceLock<Options>,
+    /// The address of the application that its health check has chosen.
+    pub(crate) application_address: ArcSwapOption<IpAddr>,
     pub(crate) labels: Labels,
     pub(crate) snapshot: ArcSwap<Snapshot>,
     /// Those of the configuration, until the annotations of an ambient pod change.
@@ -91,6 +97,8 @@ pub(crate) struct Shared {
     pub(crate) replaced: Replaced,
     pub(crate) pod_health: PodHealth,
     pub(crate) admissions: Admissions,
+    /// Only the sidecar of a program of `isthmus run` has them.
+    pub(crate) faults: OnceLock<Arc<faults::Faults>>,
     pub(crate) filters: Filters,
     pub(crate) policies: Policies,
     pub(crate) gates: Gates,
@@ -162,6 +170,9 @@ impl Shared {
             credentials: Credentials::new(connector.network.is_of_pod()),
             istio: Coexistence::new(&config),
             config,
+            options: OnceLock::new(),
+            faults: OnceLock::new(),
+            application_address: ArcSwapOption::empty(),
             labels,
             connector,
             movable_streams: Registry::default(),
@@ -185,6 +196,10 @@ impl Shared {
             readiness: EndpointReadiness::default(),
             gateway_rotation: Rotation::default(),
         })
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        self.options.get_or_init(Options::default)
     }
 
     pub(crate) fn network(&self) -> &Network {

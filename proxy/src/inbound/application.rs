@@ -86,6 +86,24 @@ impl Application {
         }
     }
 
+    /// Leads to where an exposed server is at present. `None`: its host name has no address yet.
+    pub(super) fn at_server(mut self, worker: &Worker) -> Option<Self> {
+        let shared = &worker.shared;
+        let configured = self.dial.to;
+        if shared.options().application_host.is_some() {
+            self.dial.to.set_ip(*shared.application_address.load().as_deref()?);
+        }
+        if let Some(port) = shared.options().application_port
+            && shared.config.readiness_port == Some(configured.port())
+        {
+            self.dial.to.set_port(port);
+        }
+        if self.dial.to != configured {
+            self.upstream = self.dial.to.to_string().into();
+        }
+        Some(self)
+    }
+
     /// Returns the host of the service in the cluster.
     pub(super) fn cluster_host(&self) -> &str {
         match &self.other_name {

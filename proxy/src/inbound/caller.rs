@@ -112,7 +112,7 @@ impl Caller {
             self.application.replace(current);
             self.generation.set(generation);
         }
-        Some(self.application.borrow().clone()).filter(|application| application.is_endpoint)
+        Some(self.application.borrow().clone()).filter(|application| application.is_endpoint)?.at_server(worker)
     }
 
     /// Returns the record of a connection or request that begins.

@@ -14,7 +14,7 @@ use http::{HeaderMap, StatusCode, header::USER_AGENT};
 
 use isthmus_mesh::interception::InterceptionMode;
 
-use crate::config::probe::{Hook, HttpGet, Port, Probe};
+use crate::config::probe::{Header, Hook, HttpGet, Port, Probe};
 
 /// The application to probe.
 #[derive(Clone, Copy)]
@@ -26,8 +26,10 @@ struct Application {
 }
 
 /// Returns true if an application outside Kubernetes answers a GET request as the kubelet would demand.
-pub(crate) async fn answers(server: SocketAddr, path: &str) -> bool {
-    let get = HttpGet { path: path.to_owned(), port: Port::Number(server.port()), ..HttpGet::default() };
+pub(crate) async fn answers(server: SocketAddr, host: Option<&str>, path: &str) -> bool {
+    let header = |host| Header { name: "host".into(), value: format!("{host}:{}", server.port()) };
+    let http_headers = host.map(header).into_iter().collect();
+    let get = HttpGet { path: path.to_owned(), port: Port::Number(server.port()), http_headers, ..HttpGet::default() };
     let probe = Probe { http_get: Some(get), ..Probe::default() };
     let application = Application { address: server.ip(), capture: None, hook: None };
     prober::probe_application(&probe, application, None).await.is_ok()

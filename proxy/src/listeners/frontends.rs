@@ -9,7 +9,10 @@ use std::{
 };
 
 use isthmus_http::Transport;
-use isthmus_mesh::{mcs::PortProtocol, name::HostScope};
+use isthmus_mesh::{
+    mcs::PortProtocol,
+    name::{HostScope, ServiceName},
+};
 use isthmus_runtime::{drain::Drain, listen};
 use tokio::task::JoinHandle;
 
@@ -25,6 +28,9 @@ use crate::{
     worker::Worker,
 };
 
+/// A file of the state directory, in which a local mesh names the services whose ports must stay free on the machine.
+const UNBOUND_SERVICES_FILE: &str = "unbound-services";
+
 /// Opens and closes listeners as services and pods come and go, until the drain starts.
 pub(super) async fn follow(worker: &Rc<Worker>, users: Rc<ApplicationUsers>, drain: &Drain) {
     let mut listeners = Listeners::new(worker, users);
@@ -38,6 +44,7 @@ pub(super) async fn follow(worker: &Rc<Worker>, users: Rc<ApplicationUsers>, dra
             listeners.set(*address, frontend.is_some());
         }
         listeners.close_down_pods(&snapshot.frontends);
+        listeners.skip_unbound(&snapshot.frontends);
         listeners.open_missing();
         followed = snapshot.frontends.clone();
         worker.shared.listening.send_modify(|generation| *generation = snapshot.generation.max(*generation));
@@ -111,6 +118,17 @@ impl Listeners {
         self.down = down;
     }
 
+    /// Opens no listener for the services in [`UNBOUND_SERVICES_FILE`]. The explicit proxy still leads to them.
+    fn skip_unbound(&mut self, frontends: &Frontends) {
+        let config = &self.worker.shared.config;
+        if self.missing.is_empty() || config.is_in_pod() {
+            return;
+        }
+        let Ok(text) = std::fs::read_to_string(config.common.state_dir.join(UNBOUND_SERVICES_FILE)) else { return };
+        let unbound: BTreeSet<ServiceName> = text.lines().filter_map(|line| line.parse().ok()).collect();
+        self.missing.retain(|address| frontends.get(address).is_none_or(|one| !unbound.contains(&one.service)));
+    }
+
     fn open_missing(&mut self) {
         for address in std::mem::take(&mut self.missing) {
             match self.listen(address) {
@@ -148,7 +166,7 @@ impl Listeners {
         };
         let accept_all = |listener| {
             let users = Rc::clone(&self.users);
-            accept(&self.worker, listener, move |worker, client| {
+            accept(&self.worker, self.users.guard(listener), move |worker, client| {
                 let is_allowed = users.allow(&client);
                 async move {
                     if is_allowed {

@@ -15,7 +15,6 @@ use isthmus_mesh::{
 use isthmus_runtime::{
     drain::Drain,
     feed::{self, Body, ClusterLoadReport, Registration, Report, Reporter, ServiceLoadReport, Updates},
-    network::Network,
     readiness::{Condition, Readiness},
     wall_clock::to_unix_ms,
 };
@@ -25,12 +24,13 @@ pub(crate) use self::{
     follower::{ConfigDump, Follower},
     readiness::LocalReadiness,
 };
+use super::health_check::HealthCheck;
 use crate::{
     clock::now,
     config::Config,
     snapshot::{Builder, ServiceState},
     telemetry::Metrics,
-    upstream::{application_socket, cluster::RequestCounts, dial::Dial},
+    upstream::cluster::RequestCounts,
     worker::Shared,
 };
 
@@ -38,15 +38,11 @@ use crate::{
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// A sidecar without requests sends one report in this many, with the expiry of its certificate.
 const IDLE_REPORT_EVERY: u32 = 120;
-/// Time between probes of the application: before it accepts connections, and after.
-const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 /// Time between two looks for services that are not called any more.
 pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest time for which the first messages of a large change wait for the others. Each snapshot with new names
 /// rebuilds the addresses and DNS names of all services.
 pub(crate) const MAX_STAGED: Duration = Duration::from_millis(500);
-/// Limit for one probe.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the resources as JSON, by key.
 pub(crate) fn dump_as_json(dump: &ConfigDump) -> serde_json::Value {
@@ -102,34 +98,27 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
 
 /// Registers the workload, and again whenever its state changes. With traffic capture the kubelet knows whether the
 /// application is ready, so the sidecar registers only its own state.
-pub(crate) async fn register(config: Config, readiness: Readiness, reporter: Reporter, drain: Drain) {
+pub(crate) async fn register(shared: Arc<Shared>, readiness: Readiness, reporter: Reporter, drain: Drain) {
+    let config = &shared.config;
     let Some(port) = config.readiness_port else {
         let is_endpoint = config.capture.is_some() || config.cluster_proxy;
         if is_endpoint && drain.unless_draining(readiness.wait()).await.is_some() {
-            reporter.register(registration(&config, "ready"));
+            reporter.register(registration(config, "ready"));
             drain.draining().await;
-            reporter.register(registration(&config, "draining"));
+            reporter.register(registration(config, "draining"));
         }
         return;
     };
-    let application = SocketAddr::new(config.application, port);
-    let network = Network::default();
+    let check = HealthCheck::start(Arc::clone(&shared), port).await;
     let mut last = None;
     loop {
-        let connecting = application_socket::connect(&config, &network, Dial::application(application, None, None));
-        let probe = tokio::time::timeout(PROBE_TIMEOUT, connecting);
-        let is_ready = match &config.probe_path {
-            Some(path) => crate::inbound::probes::answers(application, path).await,
-            None => probe.await.is_ok_and(|connected| connected.is_ok()),
-        };
+        let is_ready = check.passes().await;
         if last != Some(is_ready) {
             last = Some(is_ready);
-            reporter.register(registration(&config, if is_ready { "ready" } else { "unready" }));
+            reporter.register(registration(config, if is_ready { "ready" } else { "unready" }));
         }
-        // A server that fails its health check may be overloaded, so it gets no more requests than a healthy one.
-        let interval = if is_ready || config.probe_path.is_some() { PROBE_INTERVALS.1 } else { PROBE_INTERVALS.0 };
-        if drain.unless_draining(tokio::time::sleep(interval)).await.is_none() {
-            reporter.register(registration(&config, "draining"));
+        if drain.unless_draining(tokio::time::sleep(check.interval(is_ready))).await.is_none() {
+            reporter.register(registration(config, "draining"));
             return;
         }
     }

@@ -11,6 +11,10 @@ use crate::config::Config;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
+/// With this bit beside the port, the sidecar only asks whether the application listens.
+const HEALTH_CHECK: u32 = 1 << 16;
+/// The answer if it does.
+const OPEN: u32 = 1;
 
 /// Connects through the `application_socket` if there is one and the destination is the application, and otherwise
 /// through the network.
@@ -22,7 +26,16 @@ pub(crate) async fn connect(config: &Config, network: &Network, dial: Dial) -> i
     }
 }
 
-async fn request(path: &Path, port: u16) -> io::Result<TcpStream> {
+/// Asks whether the application listens on a port. The application sees no connection.
+pub(crate) async fn is_open(path: &Path, port: u16) -> io::Result<bool> {
+    match send(path, HEALTH_CHECK | u32::from(port)).await?.receive::<u32>().await? {
+        Some((answer, _)) => Ok(answer == OPEN),
+        // The `isthmus run` of release 0.4.0 does not know the question.
+        None => request(path, port).await.map(|_| true),
+    }
+}
+
+async fn send(path: &Path, message: u32) -> io::Result<Connection> {
     let connection = loop {
         match Connection::connect(path) {
             // A Unix socket gives no event when its queue has room again.
@@ -30,7 +43,12 @@ async fn request(path: &Path, port: u16) -> io::Result<TcpStream> {
             connected => break connected?,
         }
     };
-    connection.send(&u32::from(port), &[]).await?;
+    connection.send(&message, &[]).await?;
+    Ok(connection)
+}
+
+async fn request(path: &Path, port: u16) -> io::Result<TcpStream> {
+    let connection = send(path, port.into()).await?;
     let socket = connection.receive::<u32>().await?.and_then(|(_, mut sockets)| sockets.pop());
     let stream = std::net::TcpStream::from(socket.ok_or(io::ErrorKind::ConnectionRefused)?);
     stream.set_nonblocking(true)?;
