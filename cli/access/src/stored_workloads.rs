@@ -1,5 +1,7 @@
 //! What the control plane knows of the workloads of `isthmus expose` and `forward`.
 
+use std::collections::BTreeSet;
+
 use isthmus_client::admin;
 use isthmus_localmesh::plan::{Plan, control_admin_address, workload_spec::AddedWorkload};
 use isthmus_mesh::name::{HostScope, ServiceName};
@@ -23,7 +25,9 @@ pub async fn unknown_destinations(plan: &Plan, workload: &AddedWorkload) -> Vec<
     let unknown = |forward: &Value| {
         let host = text_at(forward, "/host");
         let port = forward.get("port")?.to_string();
-        let (name, scope) = ServiceName::from_host(host)?;
+        // A name of one label finds a service of the workload's namespace, exported or not.
+        let short = || Some((ServiceName::new(&workload.spec.namespace, host).ok()?, HostScope::Cluster));
+        let (name, scope) = ServiceName::from_host(host).or_else(short)?;
         let is_port =
             |text: &Value| text_at(text, "").split(|c: char| !c.is_ascii_digit()).any(|number| number == port);
         let is_destination = |row: &Value| {
@@ -33,7 +37,19 @@ pub async fn unknown_destinations(plan: &Plan, workload: &AddedWorkload) -> Vec<
         };
         (!list_at(&services, "").iter().any(is_destination)).then(|| format!("{host}:{port}"))
     };
-    list_at(forwards, "").iter().filter_map(unknown).collect()
+    let distinct: BTreeSet<_> = list_at(forwards, "").iter().filter_map(unknown).collect();
+    distinct.into_iter().collect()
+}
+
+/// Returns the configuration files of a workload's cluster that are not in force as they are written, each with the reason.
+pub async fn rejected_files(plan: &Plan, workload: &AddedWorkload) -> Vec<(String, String)> {
+    let Some(rows) = query(plan, workload, "/api/config").await else { return vec![] };
+    let rejected = |row: &Value| {
+        let is_set = |key| row.get(key) == Some(&Value::Bool(true));
+        let error = list_at(row, "/errors").first().filter(|_| !is_set("in_force") || is_set("former"))?;
+        Some((text_at(row, "/file").to_owned(), text_at(error, "/reason").to_owned()))
+    };
+    list_at(&rows, "").iter().filter_map(rejected).collect()
 }
 
 async fn query(plan: &Plan, workload: &AddedWorkload, path: &str) -> Option<Value> {

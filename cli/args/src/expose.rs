@@ -1,5 +1,8 @@
 //! `isthmus expose` and `forward`: servers and clients that run by themselves.
 
+pub(crate) mod options;
+pub(crate) mod server_address;
+
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
@@ -40,7 +43,7 @@ pub struct ExposeArgs {
     /// The address of the server, on this machine or in its network.
     #[arg(long, value_name = "IP", default_value = "127.0.0.1", requires = "port")]
     pub address: IpAddr,
-    /// A path that a healthy server answers with a status from 200 to 399 [default: only connect].
+    /// A path that a healthy server answers with a status from 200 to 399 [default: check only the port].
     #[arg(long, value_name = "PATH", value_parser = parse_path, requires = "port")]
     pub health_path: Option<String>,
     /// Let other clusters call the service.

@@ -18,6 +18,11 @@ use isthmus_output::{
 use isthmus_runtime::users::{current_user_id, user_name};
 use serde_json::{Value, json};
 
+use super::{
+    servers::{address_of, explain_failure},
+    stored::items,
+};
+
 /// Control takes a moment to read the Service of a server that was just exposed.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -29,11 +34,12 @@ const SERVER_COLUMNS: [Column; 5] = [
     ("EXPORTED", |row| field(row, "exported")),
     ("HEALTHY", |row| field(row, "healthy")),
 ];
-const FORWARD_COLUMNS: [Column; 4] = [
+const FORWARD_COLUMNS: [Column; 5] = [
     ("ADDRESS", |row| field(row, "address")),
     ("SERVICE", |row| format!("{}:{}", field(row, "host"), field(row, "port"))),
     ("IDENTITY", |row| field(row, "identity")),
     ("USERS", |row| field(row, "users")),
+    ("NETWORKS", |row| field(row, "networks")),
 ];
 
 pub async fn servers(state: &StateDir, workloads: &[AddedWorkload], output: OutputArgs) -> Result<()> {
@@ -43,10 +49,16 @@ pub async fn servers(state: &StateDir, workloads: &[AddedWorkload], output: Outp
     for workload in workloads {
         let spec = &workload.spec;
         let domain = if spec.export { "clusterset" } else { "cluster" };
+        let healthy = first_health(&plan, workload, deadline).await;
+        if healthy == Some(false)
+            && let Some(reason) = explain_failure(spec).await
+        {
+            stderr::write_line(format!("a server of {} is not healthy: {reason}", spec.name));
+        }
+        let address = address_of(spec).map(|server| server.to_string());
         rows.push(json!({
             "host": format!("{}.{}.svc.{domain}.local", spec.name, spec.namespace),
-            "ports": spec.ports, "address": spec.sidecar.get("application"), "exported": spec.export,
-            "healthy": first_health(&plan, workload, deadline).await,
+            "ports": spec.ports, "address": address, "exported": spec.export, "healthy": healthy,
             "identity": identity(&plan, spec), "users": users(spec),
         }));
     }
@@ -70,18 +82,15 @@ pub async fn forwards(state: &StateDir, workloads: &[AddedWorkload], output: Out
         for unknown in unknown_destinations(&plan, workload).await {
             stderr::write_line(format!("{unknown} is not a service yet; `isthmus services` lists those that are"));
         }
-        rows.extend(list(spec, "forwards").map(|forward| {
+        rows.extend(items(spec, "forwards").map(|forward| {
             json!({
                 "address": forward.get("address"), "host": forward.get("host"), "port": forward.get("port"),
                 "identity": identity(&plan, spec), "users": users(spec),
+                "networks": items(spec, "application_networks").collect::<Vec<_>>(),
             })
         }));
     }
     table::print(&Value::Array(rows), output, &FORWARD_COLUMNS)
-}
-
-fn list<'a>(spec: &'a WorkloadSpec, key: &str) -> impl Iterator<Item = &'a Value> {
-    spec.sidecar.get(key).and_then(Value::as_array).into_iter().flatten()
 }
 
 /// Returns the identity as an AuthorizationPolicy names it.
@@ -91,7 +100,7 @@ fn identity(plan: &Plan, spec: &WorkloadSpec) -> String {
 
 /// Only root and the user of the mesh can run these commands, and both may use every identity.
 fn users(spec: &WorkloadSpec) -> Vec<String> {
-    let allowed = list(spec, "application_users").filter_map(Value::as_str);
+    let allowed = items(spec, "application_users").filter_map(Value::as_str);
     let allowed = allowed.map(|user| user.parse().map_or_else(|_| user.to_owned(), user_name));
     std::iter::once(user_name(current_user_id())).chain(allowed).collect()
 }

@@ -113,9 +113,11 @@ impl WorkloadSpec {
 
 fn check_label(key: &str, value: &str) -> Result<()> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let is_key = (1..=253).contains(&key.len()) && key.chars().all(|c| is_plain(c) || c == '/');
+    ensure!(key.len() <= 253, "the key of a label has {} bytes, and the limit is 253", key.len());
+    ensure!(value.len() <= 63, "the value of the label {key:?} has {} bytes, and the limit is 63", value.len());
+    let is_key = !key.is_empty() && key.chars().all(|c| is_plain(c) || c == '/');
     ensure!(is_key, "{key:?} is not the key of a label: it has 1 to 253 letters, digits, '-', '_', '.' and '/'");
-    let is_value = value.len() <= 63 && value.chars().all(is_plain);
+    let is_value = value.chars().all(is_plain);
     ensure!(is_value, "{value:?} is not the value of a label: it has up to 63 letters, digits, '-', '_' and '.'");
     Ok(())
 }
@@ -178,7 +180,7 @@ impl From<PortSpec> for String {
 pub struct PortForward {
     /// The port to which the program connects.
     pub local_port: u16,
-    /// The whole name of the service.
+    /// The whole name of the service, or one label that the sidecar completes as in a pod.
     pub host: String,
     /// The port of the service.
     pub port: u16,
@@ -192,16 +194,19 @@ impl FromStr for PortForward {
             let (local_port, rest) = text.split_once(':')?;
             let (service, port) = rest.split_once(':')?;
             let number = |port: &str| port.parse().ok().map(NonZeroU16::get);
-            Some(Self { local_port: number(local_port)?, host: whole_name(service)?, port: number(port)? })
+            Some(Self { local_port: number(local_port)?, host: host_name(service)?, port: number(port)? })
         };
         parse().with_context(|| format!("{text:?} is not of the form 8080:reviews.bookinfo:9080"))
     }
 }
 
-/// Keeps a whole DNS name, and takes `NAME.NAMESPACE` and `NAMESPACE/NAME` for the service of all clusters.
-fn whole_name(service: &str) -> Option<String> {
+/// Keeps a whole DNS name or one label, and takes `NAME.NAMESPACE` and `NAMESPACE/NAME` for the service of all clusters.
+fn host_name(service: &str) -> Option<String> {
     if ServiceName::from_host(service).is_some() {
         return Some(service.trim_end_matches('.').to_ascii_lowercase());
+    }
+    if ServiceName::new(DEFAULT_NAMESPACE, service).is_ok() {
+        return Some(service.to_owned());
     }
     let name = match service.split_once('.') {
         Some((name, namespace)) => ServiceName::new(namespace, name).ok()?,
@@ -262,7 +267,8 @@ mod tests {
             assert_eq!(read(text).unwrap(), "1:db.shop.svc.clusterset.local:2");
         }
         assert_eq!(read("1:db.shop.svc.cluster.local:2").unwrap(), "1:db.shop.svc.cluster.local:2");
-        for text in ["db.shop:2", "0:db.shop:2", "1:db:2", "1:www.example.com:2"] {
+        assert_eq!(read("8004:api:8000").unwrap(), "8004:api:8000");
+        for text in ["db.shop:2", "0:db.shop:2", "1::2", "1:www.example.com:2"] {
             assert_eq!(read(text), None);
         }
     }
