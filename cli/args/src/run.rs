@@ -1,9 +1,12 @@
 //! Options of `isthmus run`.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::{Args, ValueHint};
-use isthmus_localmesh::plan::workload_spec::{DEFAULT_NAMESPACE, PortForward, PortSpec};
+use isthmus_localmesh::{
+    plan::workload_spec::{DEFAULT_NAMESPACE, PortForward, PortSpec},
+    stop::{StopSettings, StopSignal, parse_grace_period},
+};
 use isthmus_mesh::name::ClusterName;
 
 use crate::completion::complete_cluster;
@@ -49,6 +52,27 @@ pub struct RunArgs {
     /// The program and its arguments.
     #[arg(required = true, trailing_var_arg = true, value_name = "PROGRAM", value_hint = ValueHint::CommandWithArguments)]
     pub command: Vec<OsString>,
+}
+
+#[derive(Debug, Default, Args)]
+#[non_exhaustive]
+pub struct RunOptions {
+    /// The user as whom root runs the program [default: the user of the command].
+    #[arg(long, value_name = "USER", value_hint = ValueHint::Username)]
+    pub user: Option<String>,
+    /// The time that the program gets to end when the mesh stops, up to 1h [default: 10s].
+    #[arg(long, alias = "stop-timeout", value_name = "DURATION", value_parser = parse_grace_period)]
+    pub stop_grace_period: Option<Duration>,
+    /// The signal that asks the program to end [default: SIGTERM].
+    #[arg(long, value_name = "SIGNAL")]
+    pub stop_signal: Option<StopSignal>,
+}
+
+impl RunOptions {
+    /// Returns how the program is stopped.
+    pub fn stop(&self) -> StopSettings {
+        StopSettings::new(self.stop_signal, self.stop_grace_period)
+    }
 }
 
 fn parse_label(text: &str) -> Result<(String, String), &'static str> {

@@ -5,15 +5,19 @@
 //! *thread* that started it ends (prctl(2), PR_SET_PDEATHSIG).
 
 mod child;
+mod log;
 mod managed_process;
+mod os_process;
+mod restart;
 
 use std::{
+    collections::BTreeMap,
     path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Result, bail, ensure};
@@ -21,8 +25,14 @@ use isthmus_mesh::name::ClusterName;
 use parking_lot::Mutex;
 use tokio::{sync::broadcast, task::JoinSet};
 
-pub(crate) use self::managed_process::Invocation;
-use self::managed_process::{DesiredState, ManagedProcess};
+pub(crate) use self::{
+    managed_process::Invocation,
+    restart::{Exits, RestartPolicy},
+};
+use self::{
+    managed_process::{DesiredState, ManagedProcess},
+    os_process::OsProcess,
+};
 use crate::{plan::process::Process, state::StateDir, status::ProcessStatus};
 
 /// Events for the user.
@@ -41,6 +51,10 @@ pub enum Event {
 
 /// Interval at which state changes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Interval at which a stop is polled that may take long.
+const STOP_INTERVAL: Duration = Duration::from_millis(20);
+/// A draining sidecar ends by itself after 30 minutes.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(31 * 60);
 
 /// The processes of a mesh.
 pub struct Supervisor {
@@ -57,30 +71,41 @@ impl Supervisor {
     #[must_use]
     pub fn start(binary: PathBuf, state: StateDir, processes: Vec<Process>) -> Self {
         let supervisor = Self {
-            spawner: Arc::new(child::Spawner { binary, state }),
+            spawner: Arc::new(child::Spawner { binary: Mutex::new(binary), state }),
             processes: Mutex::default(),
             tasks: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             events: broadcast::Sender::new(256),
         };
-        processes.into_iter().for_each(|process| supervisor.supervise(ManagedProcess::new(process, None)));
+        processes.into_iter().for_each(|process| supervisor.supervise(ManagedProcess::new(process, None), None));
         supervisor
     }
 
     /// Starts a further process, without waiting.
     pub(crate) fn add(&self, process: Process, invocation: Option<Invocation>) -> Result<()> {
         ensure!(!self.is_stopping.load(Ordering::Acquire), "the mesh is stopping");
-        self.supervise(ManagedProcess::new(process, invocation));
+        self.supervise(ManagedProcess::new(process, invocation), None);
         Ok(())
     }
 
-    fn supervise(&self, managed: ManagedProcess) {
+    /// Starts a process, unless the program before an upgrade has left it among its `children`.
+    pub(crate) fn add_or_adopt(&self, process: Process, children: &BTreeMap<String, u32>) {
+        let running = children.get(&process.name).and_then(|pid| OsProcess::adopt(*pid).ok());
+        self.supervise(ManagedProcess::new(process, None), running);
+    }
+
+    /// Sets the program of all later starts.
+    pub(crate) fn set_binary(&self, binary: PathBuf) {
+        *self.spawner.binary.lock() = binary;
+    }
+
+    fn supervise(&self, managed: ManagedProcess, running: Option<OsProcess>) {
         let managed = Arc::new(managed);
         self.processes.lock().push(Arc::clone(&managed));
         let mut tasks = self.tasks.lock();
         // The set keeps the tasks of removed processes until they are joined.
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(child::supervise(Arc::clone(&self.spawner), managed, self.events.clone()));
+        tasks.spawn(child::supervise(Arc::clone(&self.spawner), managed, running, self.events.clone()));
     }
 
     /// Stops the processes of a workload, and forgets them.
@@ -95,9 +120,48 @@ impl Supervisor {
         }
     }
 
+    /// Asks a sidecar to end, and lets it deliver its last bytes for as long as the mesh runs.
+    pub(crate) async fn drain(&self, cluster: &ClusterName, name: &str) {
+        let Some(managed) = self.find(cluster, name) else { return };
+        if self.is_stopping.load(Ordering::Acquire) {
+            return;
+        }
+        managed.desired.send_replace(DesiredState::Draining);
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
+        while managed.pid().is_some() && Instant::now() < deadline {
+            tokio::time::sleep(STOP_INTERVAL).await;
+        }
+    }
+
+    /// Stops the program of a workload, and forgets it. It can be seen and killed until it has ended.
+    pub(crate) async fn remove_program(&self, cluster: &ClusterName, name: &str) {
+        let Some(managed) = self.find(cluster, name) else { return };
+        // The request is repeated, because a kill in the meantime replaces it.
+        while managed.desired.send(DesiredState::Stopped).is_ok() {
+            let _ = tokio::time::timeout(STOP_INTERVAL, managed.desired.closed()).await;
+        }
+        // A task that has not begun yet has no receiver.
+        managed.desired.send_replace(DesiredState::Stopped);
+        self.processes.lock().retain(|other| !Arc::ptr_eq(other, &managed));
+    }
+
+    fn find(&self, cluster: &ClusterName, name: &str) -> Option<Arc<ManagedProcess>> {
+        let processes = self.processes.lock();
+        processes.iter().find(|managed| managed.process.cluster == *cluster && managed.process.name == name).cloned()
+    }
+
     /// State of one process.
     pub(crate) fn process(&self, cluster: &ClusterName, name: &str) -> Option<ProcessStatus> {
-        self.processes().into_iter().find(|process| process.cluster == *cluster && process.name == name)
+        Some(self.find(cluster, name)?.status())
+    }
+
+    pub(crate) fn exits(&self, cluster: &ClusterName, name: &str) -> Option<Exits> {
+        Some(self.find(cluster, name)?.exits())
+    }
+
+    /// Returns the last exit of a process that keeps crashing, or that has failed and does not start again.
+    pub(crate) fn failure(&self, cluster: &ClusterName, name: &str) -> Option<String> {
+        self.find(cluster, name)?.failure()
     }
 
     /// Subscribes to all future events.
@@ -155,7 +219,9 @@ impl Supervisor {
     /// # Errors
     /// Fails if a process does not exist.
     pub fn process_names(&self, cluster: &ClusterName, names: &[String]) -> Result<Vec<String>> {
-        Ok(self.select(cluster, names)?.iter().map(|managed| managed.process.name.clone()).collect())
+        let mut selected = self.select(cluster, names)?;
+        selected.retain(|managed| *managed.desired.borrow() != DesiredState::Draining);
+        Ok(selected.iter().map(|managed| managed.process.name.clone()).collect())
     }
 
     /// Sends SIGTERM to a process, waits until it has drained, and starts it again. Returns when the new process runs.
@@ -169,8 +235,15 @@ impl Supervisor {
             bail!("{name} of {cluster} is not running, so it cannot be restarted; `isthmus cluster start` starts it");
         };
         managed.is_restarting.store(true, Ordering::Release);
-        managed.signal(rustix::process::Signal::TERM);
+        let stop = managed.stop_settings();
+        let deadline = Instant::now() + stop.grace_period;
+        managed.signal(stop.signal.into());
         while managed.pid().is_none_or(|pid| pid == before) {
+            ensure!(!managed.exits().is_final, "{name} of {cluster} has ended; `isthmus logs {name}` shows its output");
+            // A component ends its drain by itself.
+            if managed.invocation.is_some() && Instant::now() > deadline {
+                managed.signal(rustix::process::Signal::KILL);
+            }
             if *managed.desired.borrow() != DesiredState::Running {
                 bail!("{name} of {cluster} was killed while it drained");
             }
@@ -202,7 +275,8 @@ impl Supervisor {
         }
         let is_selected =
             |managed: &&Arc<ManagedProcess>| names.is_empty() || names.iter().any(|name| managed.matches_name(name));
-        Ok(of_cluster.into_iter().filter(is_selected).cloned().collect())
+        // A job that has ended does not run again with its cluster.
+        Ok(of_cluster.into_iter().filter(is_selected).filter(|managed| !managed.exits().is_final).cloned().collect())
     }
 }
 
@@ -258,6 +332,37 @@ mod tests {
         assert_eq!(reason, "exit status: 3: the port is taken");
         wait_until(&supervisor, |processes| processes.iter().all(|process| process.restarts >= 2)).await;
         supervisor.stop().await;
+    }
+
+    /// Runs the script once more, as the program `job`.
+    fn add_program(supervisor: &Supervisor, dir: &Path, restart: &str) -> ClusterName {
+        let process = Process { name: "job".into(), ..supervisor.processes.lock()[0].process.clone() };
+        let invocation = Invocation {
+            arguments: vec![],
+            environment: [("JOB".into(), "yes".into())].into(),
+            directory: dir.into(),
+            restart: restart.parse().unwrap(),
+            stop: crate::stop::StopSettings::default(),
+        };
+        supervisor.add(process.clone(), Some(invocation)).unwrap();
+        process.cluster
+    }
+
+    #[tokio::test]
+    async fn a_job_runs_as_often_as_its_policy_says_and_not_again_with_its_cluster() {
+        for (restart, code, runs) in [("no", 0, 1), ("no", 3, 1), ("on-failure", 0, 1), ("on-failure:2", 3, 3)] {
+            let dir = tempfile::tempdir().unwrap();
+            // The job is over only when its child has written.
+            let script = format!("[ $JOB ] || exec sleep 1000; (sleep 0.1; echo >>runs) & exit {code}");
+            let supervisor = start(dir.path(), &script);
+            let east = add_program(&supervisor, dir.path(), restart);
+            wait_until(&supervisor, |_| supervisor.exits(&east, "job").unwrap().is_final).await;
+            assert_eq!(std::fs::read(dir.path().join("runs")).unwrap().len(), runs, "{restart}");
+            assert_eq!(supervisor.failure(&east, "job").is_some(), code != 0);
+            supervisor.kill(&east, &[]).await.unwrap();
+            assert_eq!(supervisor.start_killed(&east, &[]).unwrap(), 2);
+            supervisor.stop().await;
+        }
     }
 
     #[tokio::test]

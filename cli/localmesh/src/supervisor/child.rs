@@ -1,23 +1,27 @@
 //! Runs one process: starts it, waits for its exit, and starts it again.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{Read, Seek, SeekFrom},
-    path::{Path, PathBuf},
-    process::Stdio,
+    io,
+    os::unix::process::ExitStatusExt,
+    path::PathBuf,
+    process::{ExitStatus, Stdio},
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
 use isthmus_runtime::parent_death::PARENT_PID_VAR;
+use parking_lot::Mutex;
+use rustix::process::Signal;
 use tokio::{
     process::{Child, Command},
     sync::{broadcast, watch},
 };
 
 use super::{
-    Event,
+    Event, log,
     managed_process::{DesiredState, Invocation, ManagedProcess},
+    os_process::OsProcess,
+    restart::Exits,
 };
 use crate::{plan::process::Process, state::StateDir, status::ProcessState, wan::namespace};
 
@@ -27,15 +31,12 @@ const INITIAL_RESTART_DELAY: Duration = Duration::from_millis(200);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(10);
 /// After a process has run for this long, the next delay is the initial one.
 const RESET_AFTER: Duration = Duration::from_secs(10);
-/// Time to exit after SIGTERM; `isthmus down` should not take long.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Exit status of a process that was killed.
-const KILLED_STATUS: &str = "signal: 9 (SIGKILL)";
+/// The time for which the relay of an ended program is awaited, beyond the grace period of the program's descendants.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts processes.
 pub(super) struct Spawner {
-    pub(super) binary: PathBuf,
+    pub(super) binary: Mutex<PathBuf>,
     pub(super) state: StateDir,
 }
 
@@ -44,15 +45,24 @@ fn restart_delay(exits: u32) -> Duration {
     INITIAL_RESTART_DELAY.saturating_mul(1 << exits.saturating_sub(1).min(10)).min(MAX_RESTART_DELAY)
 }
 
-pub(super) async fn supervise(spawner: Arc<Spawner>, managed: Arc<ManagedProcess>, events: broadcast::Sender<Event>) {
+pub(super) async fn supervise(
+    spawner: Arc<Spawner>,
+    managed: Arc<ManagedProcess>,
+    mut running: Option<OsProcess>,
+    events: broadcast::Sender<Event>,
+) {
     let mut desired = managed.desired.subscribe();
     let mut exits = 0;
     loop {
         let state = *desired.borrow_and_update();
         match state {
-            DesiredState::Stopped => return,
+            DesiredState::Draining | DesiredState::Stopped => return,
             DesiredState::Killed => {
                 exits = 0;
+                managed.update(|now| {
+                    now.state = ProcessState::Killed;
+                    now.exits = Exits::default();
+                });
                 if desired.changed().await.is_err() {
                     return;
                 }
@@ -60,36 +70,77 @@ pub(super) async fn supervise(spawner: Arc<Spawner>, managed: Arc<ManagedProcess
             }
             DesiredState::Running => {}
         }
-        let started_at = Instant::now();
-        let reason = match spawner.spawn(&managed) {
-            Ok(child) => match wait_for_exit(child, &managed, &mut desired).await {
-                Some(_) if managed.is_restarting.swap(false, Ordering::AcqRel) => continue,
-                // The last log line of a killed process does not explain its exit.
-                Some(exit) if exit == KILLED_STATUS => exit,
-                Some(exit) => format!("{exit}{}", last_log_line(&spawner.log(&managed.process))),
-                None => continue,
-            },
-            Err(reason) => format!("could not be started: {reason}"),
+        let Some(Exit { is_success, reason, run }) = run_once(&spawner, &managed, running.take(), &mut desired).await
+        else {
+            continue;
         };
-        exits = if started_at.elapsed() > RESET_AFTER { 1 } else { exits + 1 };
-        let delay = restart_delay(exits);
         managed.update(|now| {
-            now.state = ProcessState::Restarting;
-            now.restarts += 1;
+            let restarts = managed.restart_policy().restarts(is_success, now.restarts);
+            now.exits.record(is_success, run);
+            now.exits.is_final = !restarts;
+            now.state = if restarts { ProcessState::Restarting } else { ProcessState::Stopped };
+            now.restarts += u32::from(restarts);
             now.last_exit = Some(reason.clone());
         });
+        if managed.exits().is_final {
+            return;
+        }
+        exits = if run > RESET_AFTER { 1 } else { exits + 1 };
+        let delay = restart_delay(exits);
         let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
         let _ = events.send(Event::Exited { process: managed.process.clone(), reason, delay_ms });
-        let _ = tokio::time::timeout(delay, desired.changed()).await;
+        let _ = tokio::time::timeout(delay, desired.wait_for(|desired| *desired != DesiredState::Running)).await;
     }
+}
+
+/// The end of a run that nobody has asked for.
+struct Exit {
+    is_success: bool,
+    reason: String,
+    run: Duration,
+}
+
+async fn run_once(
+    spawner: &Spawner,
+    managed: &ManagedProcess,
+    running: Option<OsProcess>,
+    desired: &mut watch::Receiver<DesiredState>,
+) -> Option<Exit> {
+    let log_file = spawner.log(&managed.process);
+    let log_start = log::length(&log_file);
+    let started_at = Instant::now();
+    let status = match running.map_or_else(|| spawner.spawn(managed).map(OsProcess::Spawned), Ok) {
+        Ok(child) => wait_for_exit(child, managed, desired).await,
+        Err(error) => Some(Err(error)),
+    };
+    let run = started_at.elapsed();
+    let last_line = log::last_line(&log_file, log_start);
+    if let Some(Invocation { stop, .. }) = &managed.invocation {
+        // The children of a shell may still save their data, and the relay may still send the last bytes.
+        tokio::select! {
+            _ = tokio::time::timeout(stop.grace_period + FLUSH_TIMEOUT, log::closed(&log_file)) => {}
+            _ = desired.wait_for(|desired| *desired == DesiredState::Killed) => {}
+        }
+    }
+    if managed.is_restarting.swap(false, Ordering::AcqRel) {
+        return None;
+    }
+    let status = status?;
+    let reason = match (&status, last_line) {
+        (Err(error), _) => format!("could not be started: {error}"),
+        // The last log line of a killed process does not explain its exit.
+        (Ok(status), Some(line)) if status.signal() != Some(Signal::KILL.as_raw()) => format!("{status}: {line}"),
+        (Ok(status), _) => status.to_string(),
+    };
+    Some(Exit { is_success: status.is_ok_and(|status| status.success()), reason, run })
 }
 
 /// Waits for the exit. Returns the exit status after an unexpected exit, and `None` after a requested one.
 async fn wait_for_exit(
-    mut child: Child,
+    mut child: OsProcess,
     managed: &ManagedProcess,
     desired: &mut watch::Receiver<DesiredState>,
-) -> Option<String> {
+) -> Option<io::Result<ExitStatus>> {
     managed.update(|info| {
         info.state = ProcessState::Running;
         info.pid = child.id();
@@ -99,10 +150,19 @@ async fn wait_for_exit(
         _ = desired.wait_for(|desired| *desired != DesiredState::Running) => None,
     };
     let last_desired = *desired.borrow();
-    if result.is_none() && last_desired == DesiredState::Stopped {
-        managed.signal(rustix::process::Signal::TERM);
-        if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
-            let _ = child.kill().await;
+    if result.is_none() && matches!(last_desired, DesiredState::Draining | DesiredState::Stopped) {
+        let stop = managed.stop_settings();
+        managed.signal(stop.signal.into());
+        let out_of_time = async {
+            let _ = desired.wait_for(|desired| *desired != DesiredState::Draining).await;
+            tokio::time::sleep(stop.grace_period).await;
+        };
+        tokio::select! {
+            _ = child.wait() => {}
+            () = out_of_time => {
+                managed.signal(Signal::KILL);
+                let _ = child.wait().await;
+            }
         }
     } else if result.is_none() {
         let _ = child.kill().await;
@@ -114,12 +174,7 @@ async fn wait_for_exit(
             _ => ProcessState::Stopped,
         };
     });
-    match result {
-        Some(result) if last_desired == DesiredState::Running => {
-            Some(result.map_or_else(|e| e.to_string(), |status| status.to_string()))
-        }
-        _ => None,
-    }
+    result.filter(|_| last_desired == DesiredState::Running)
 }
 
 impl Spawner {
@@ -127,12 +182,12 @@ impl Spawner {
         self.state.log_file(&process.cluster, &process.name)
     }
 
-    fn spawn(&self, managed: &ManagedProcess) -> std::io::Result<Child> {
-        let log = open_log(&self.log(&managed.process))?;
+    fn spawn(&self, managed: &ManagedProcess) -> io::Result<Child> {
+        let log = log::open(&self.log(&managed.process))?;
         let mut command = match &managed.invocation {
-            Some(Invocation { arguments, environment, directory }) => {
-                let mut command = Command::new(&self.binary);
-                command.args(arguments).envs(environment).current_dir(directory);
+            Some(Invocation { arguments, environment, directory, .. }) => {
+                let mut command = Command::new(&*self.binary.lock());
+                command.args(arguments).env("PWD", directory).envs(environment).current_dir(directory);
                 command
             }
             None => self.role_command(&managed.process),
@@ -151,10 +206,10 @@ impl Spawner {
         let mut command = match process.network_namespace().map(|name| namespace::enter_command(&name)) {
             Some((program, namespace)) => {
                 let mut command = Command::new(program);
-                command.arg(namespace).arg(&self.binary);
+                command.arg(namespace).arg(&*self.binary.lock());
                 command
             }
-            None => Command::new(&self.binary),
+            None => Command::new(&*self.binary.lock()),
         };
         command
             .arg(process.role.subcommand())
@@ -165,28 +220,6 @@ impl Spawner {
             .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
         command
     }
-}
-
-fn open_log(path: &Path) -> std::io::Result<File> {
-    if let Some(dir) = path.parent() {
-        fs::create_dir_all(dir)?;
-    }
-    OpenOptions::new().create(true).append(true).open(path)
-}
-
-/// The last line of a log, as the probable reason of an exit.
-fn last_log_line(log: &Path) -> String {
-    let read = || -> std::io::Result<String> {
-        let mut file = File::open(log)?;
-        let length = file.metadata()?.len();
-        file.seek(SeekFrom::Start(length.saturating_sub(4096)))?;
-        let mut tail = Vec::new();
-        file.read_to_end(&mut tail)?;
-        Ok(String::from_utf8_lossy(&tail).into_owned())
-    };
-    let tail = read().unwrap_or_default();
-    let line = tail.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
-    if line.is_empty() { String::new() } else { format!(": {}", line.chars().take(800).collect::<String>()) }
 }
 
 #[cfg(test)]

@@ -1,15 +1,26 @@
 //! A supervised process: the state that it should be in, and the one that it is in.
 
-use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::atomic::AtomicBool, time::Instant};
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    path::PathBuf,
+    sync::atomic::AtomicBool,
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::sync::watch;
 
+use super::restart::{Exits, RestartPolicy};
 use crate::{
     plan::process::{Process, Role},
     status::{ProcessState, ProcessStatus},
+    stop::StopSettings,
 };
+
+/// A component's time to exit after SIGTERM; `isthmus down` should not take long.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state that a process should be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +29,8 @@ pub(super) enum DesiredState {
     Running,
     /// It was killed on request and stays down.
     Killed,
+    /// It was asked to end, and takes the time that it needs.
+    Draining,
     /// The mesh stops.
     Stopped,
 }
@@ -27,6 +40,8 @@ pub(crate) struct Invocation {
     pub(crate) arguments: Vec<OsString>,
     pub(crate) environment: BTreeMap<String, String>,
     pub(crate) directory: PathBuf,
+    pub(crate) restart: RestartPolicy,
+    pub(crate) stop: StopSettings,
 }
 
 pub(super) struct ManagedProcess {
@@ -45,16 +60,41 @@ pub(super) struct ProcessInfo {
     pub(super) pid: Option<u32>,
     pub(super) restarts: u32,
     pub(super) last_exit: Option<String>,
+    pub(super) exits: Exits,
     since: Instant,
 }
 
 impl ManagedProcess {
     /// A process that is about to start.
     pub(super) fn new(process: Process, invocation: Option<Invocation>) -> Self {
-        let (state, since) = (ProcessState::Starting, Instant::now());
-        let current = Mutex::new(ProcessInfo { state, pid: None, restarts: 0, last_exit: None, since });
-        let (desired, is_restarting) = (watch::Sender::new(DesiredState::Running), AtomicBool::new(false));
-        Self { process, invocation, desired, is_restarting, current }
+        let current = Mutex::new(ProcessInfo {
+            state: ProcessState::Starting,
+            pid: None,
+            restarts: 0,
+            last_exit: None,
+            exits: Exits::default(),
+            since: Instant::now(),
+        });
+        let desired = watch::Sender::new(DesiredState::Running);
+        Self { process, invocation, desired, is_restarting: AtomicBool::new(false), current }
+    }
+
+    pub(super) fn restart_policy(&self) -> RestartPolicy {
+        self.invocation.as_ref().map_or(RestartPolicy::Always, |invocation| invocation.restart)
+    }
+
+    pub(super) fn stop_settings(&self) -> StopSettings {
+        self.invocation.as_ref().map_or(StopSettings::new(None, Some(STOP_TIMEOUT)), |invocation| invocation.stop)
+    }
+
+    pub(super) fn exits(&self) -> Exits {
+        self.current.lock().exits
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
+        let current = self.current.lock();
+        let run = if current.pid.is_some() { current.since.elapsed() } else { Duration::ZERO };
+        current.last_exit.clone().filter(|_| current.exits.is_failing(run))
     }
 
     /// A name selects the process of that name, and for a workload its sidecar too; `NAME.app` selects only the
@@ -74,6 +114,10 @@ impl ManagedProcess {
     pub(super) fn signal(&self, signal: Signal) {
         let current = self.current.lock();
         if let Some(pid) = current.pid.and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw) {
+            // The relay would give the children of a killed shell another grace period.
+            if signal == Signal::KILL && self.invocation.is_some() {
+                let _ = kill_process_group(pid, signal);
+            }
             let _ = kill_process(pid, signal);
         }
     }

@@ -1,0 +1,49 @@
+//! The file that takes the output of a process.
+
+use std::{
+    fs::{self, File, OpenOptions, TryLockError},
+    io::{self, Read, Seek, SeekFrom},
+    path::Path,
+    time::Duration,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const TAIL_BYTES: u64 = 4096;
+const MAX_LINE_CHARACTERS: usize = 800;
+
+pub(super) fn open(path: &Path) -> io::Result<File> {
+    if let Some(dir) = path.parent() {
+        fs::create_dir_all(dir)?;
+    }
+    let file = OpenOptions::new().create(true).append(true).open(path)?;
+    // The lock lasts until the last process that inherits the file has ended. Without locks, nobody is waited for.
+    let _ = file.try_lock_shared();
+    Ok(file)
+}
+
+/// Returns when no process has the log as its output. A program's relay and descendants are no children of the
+/// supervisor, so only this shows their end.
+pub(super) async fn closed(path: &Path) {
+    let Ok(file) = File::open(path) else { return };
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(super) fn length(path: &Path) -> u64 {
+    fs::metadata(path).map_or(0, |metadata| metadata.len())
+}
+
+/// Returns the last line after `start`, as the probable reason of an exit.
+pub(super) fn last_line(path: &Path, start: u64) -> Option<String> {
+    let end = length(path);
+    // A shorter log was rotated meanwhile.
+    let start = if start > end { 0 } else { start };
+    let mut file = File::open(path).ok()?;
+    file.seek(SeekFrom::Start(start.max(end.saturating_sub(TAIL_BYTES)))).ok()?;
+    let mut tail = Vec::new();
+    file.take(TAIL_BYTES).read_to_end(&mut tail).ok()?;
+    let tail = String::from_utf8_lossy(&tail);
+    let line = tail.lines().rfind(|line| !line.trim().is_empty())?;
+    Some(line.chars().take(MAX_LINE_CHARACTERS).collect())
+}
