@@ -1,51 +1,69 @@
 //! The file of `isthmus up -f`: a user's own clusters, programs and configuration.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `source`, `format`, `shapes`, `explanations` | the file as it is written, and its mistakes |
+//! | `program`, `command`, `variables`, `order` | a checked program, and the order of the starts |
+//! | `programs`, `deployment`, `reload` | the programs of a running mesh |
 
+mod command;
+mod deployment;
+mod explanations;
 mod format;
-mod start;
+mod order;
+mod program;
+mod programs;
+mod reload;
+mod shapes;
+mod source;
 #[cfg(test)]
 mod tests;
+mod variables;
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::Read,
+    fs,
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
-use serde_saphyr::Spanned;
+use anyhow::{Result, ensure};
+use isthmus_runtime::disk::{make_dir, write_atomic};
+use serde_json::{Value, json};
 
-use self::format::{ClusterEntry, Document, ProgramEntry};
+pub use self::reload::reload;
+use self::{
+    command::Command,
+    format::{ClusterEntry, Document, ProgramEntry},
+    program::Program,
+    source::{Mistake, at, read_text},
+    variables::Variables,
+};
+pub(crate) use self::{programs::Programs, reload::ReloadRequest};
 use crate::{
     address_plan::NetworkMode,
-    plan::{
-        ClusterPlan, Plan, bookinfo,
-        workload_spec::{DEFAULT_NAMESPACE, PortForward, WorkloadSpec},
-    },
+    plan::{ClusterPlan, Plan, bookinfo, workload_spec::WorkloadSpec},
+    state::StateDir,
+    workloads::files,
 };
 
-const MAX_FILE_BYTES: u64 = 1 << 20;
 const MAX_CLUSTERS: usize = 50;
-const MAX_REPLICAS: usize = 20;
+const MAX_PROGRAMS: usize = 1000;
+/// A cluster has addresses for so many added workloads.
+const MAX_COPIES_IN_CLUSTER: usize = 150;
+/// The folder in a cluster's configuration that has the copies of the file's `config`.
+const CONFIG_FOLDER: &str = "mesh-file";
 
 /// A mesh file that has been checked.
 #[derive(Debug, Default)]
 pub struct MeshFile {
-    /// The directory of the file, in which the programs run.
+    path: PathBuf,
+    /// The paths in the file start here.
     directory: PathBuf,
     clusters: Vec<ClusterPlan>,
+    /// In the order of their starts.
     programs: Vec<Program>,
     /// The texts that every cluster gets as its configuration, by file name.
     config: BTreeMap<String, String>,
-}
-
-#[derive(Debug)]
-struct Program {
-    name: String,
-    copies: Vec<WorkloadSpec>,
-    command: Vec<String>,
-    environment: BTreeMap<String, String>,
-    forwards: Vec<PortForward>,
 }
 
 impl MeshFile {
@@ -54,11 +72,57 @@ impl MeshFile {
     /// # Errors
     /// Fails with the first mistake and its line.
     pub fn load(path: &Path) -> Result<Self> {
-        let document = Document::parse(path, &read_text(path)?)?;
-        let mut file = Self { directory: std::path::absolute(path)?, ..Self::default() };
+        Self::load_with(path, &|name| std::env::var(name).ok())
+    }
+
+    fn load_with(path: &Path, inherited: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
+        let document = Document::parse(&read_text(path)?);
+        let absolute = std::path::absolute(path)?;
+        let mut file = Self { path: absolute.clone(), directory: absolute, ..Self::default() };
         file.directory.pop();
-        file.add(&document).map_err(|Mistake { line, reason }| anyhow!("{}:{line}: {reason:#}", path.display()))?;
+        let added = document.and_then(|document| file.add(&document, &Variables::new(inherited)));
+        added.map_err(|mistake| mistake.in_file(path))?;
         Ok(file)
+    }
+
+    /// Returns the texts of its `config`, by file name.
+    #[must_use]
+    pub fn config(&self) -> &BTreeMap<String, String> {
+        &self.config
+    }
+
+    /// Returns a list of its programs as they were understood, in the order of their starts.
+    #[must_use]
+    pub fn describe_programs(&self) -> Value {
+        let describe = |program: &Program| {
+            json!({
+                "name": program.name,
+                "job": program.is_job,
+                "clusters": program.clusters(),
+                "copies": program.copies.len(),
+                "ports": program.copies.first().map(|spec| &spec.ports),
+                "command": program.command.words,
+                "working_dir": program.command.directory.to_string_lossy(),
+                "environment": program.command.environment,
+            })
+        };
+        self.programs.iter().map(describe).collect()
+    }
+
+    /// Replaces the configuration that was copied earlier. Old files go last, so that no policy lapses in between.
+    pub(crate) fn write_config(&self, state: &StateDir) -> Result<()> {
+        for cluster in &self.clusters {
+            let folder = state.config_dir(&cluster.name).join(CONFIG_FOLDER);
+            make_dir(&folder)?;
+            self.config.iter().try_for_each(|(name, text)| write_atomic(folder.join(name), text.as_bytes()))?;
+            for entry in fs::read_dir(&folder)? {
+                let entry = entry?;
+                if !self.config.contains_key(&*entry.file_name().to_string_lossy()) {
+                    files::remove(&entry.path())?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the plan of its clusters. The first cluster gets `first_number` in the address plan.
@@ -75,13 +139,14 @@ impl MeshFile {
         Ok(Plan { clusters, ..bookinfo::without_workloads(0, first_number)? })
     }
 
-    fn add(&mut self, document: &Document) -> Result<(), Mistake> {
+    fn add(&mut self, document: &Document, variables: &Variables<'_>) -> Result<(), Mistake> {
         at(&document.clusters, |clusters| {
             ensure!((1..=MAX_CLUSTERS).contains(&clusters.len()), "a mesh has 1 to {MAX_CLUSTERS} clusters");
             Ok(())
         })?;
-        document.clusters.value.iter().try_for_each(|entry| at(entry, |entry| self.add_cluster(entry)))?;
-        document.programs.iter().try_for_each(|entry| self.add_program(entry))?;
+        document.clusters.value.iter().try_for_each(|entry| at(entry, |entry| self.add_cluster(&entry.0)))?;
+        let entries: Vec<_> = document.programs.iter().map(|entry| &entry.0).collect();
+        self.programs = order::sort(self.read_programs(&entries, variables)?, &entries)?;
         document.config.iter().try_for_each(|path| at(path, |path| self.add_config(path)))
     }
 
@@ -111,57 +176,28 @@ impl MeshFile {
         Ok(())
     }
 
-    fn add_program(&mut self, entry: &ProgramEntry) -> Result<(), Mistake> {
-        let clusters = match &entry.clusters {
-            Some(names) => at(names, |names| self.find_clusters(names))?,
-            None => self.clusters.iter().collect(),
-        };
-        let replicas = entry.replicas.as_ref().map_or(Ok(1), |replicas| at(replicas, check_replicas))?;
-        let ports = entry.ports.iter().map(|port| at(port, |port| port.parse())).collect::<Result<Vec<_>, _>>()?;
-        let mut copies = vec![];
-        for cluster in clusters {
-            let spec = WorkloadSpec {
-                namespace: entry.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE).into(),
-                service_account: entry.service_account.clone(),
-                labels: entry.labels.clone(),
-                ports: ports.clone(),
-                export: entry.export,
-                ..WorkloadSpec::new(cluster.name.clone(), &entry.name.value)
-            };
-            let earlier = self.programs.iter().flat_map(|program| &program.copies);
-            at(&entry.name, |_| spec.check().and_then(|()| spec.check_beside(earlier)))?;
-            let zones = cluster.zones.iter().cycle().take(replicas);
-            copies.extend(zones.map(|zone| WorkloadSpec { zone: Some(zone.clone()), ..spec.clone() }));
+    fn read_programs(&self, entries: &[&ProgramEntry], variables: &Variables<'_>) -> Result<Vec<Program>, Mistake> {
+        let mut programs = vec![];
+        let mut copies = BTreeMap::<_, Vec<WorkloadSpec>>::new();
+        for entry in entries {
+            let program = Program::read(entry, Command::read(entry, &self.directory, variables)?, &self.clusters)?;
+            at(&entry.name, |_| {
+                ensure!(programs.len() < MAX_PROGRAMS, "a file has up to {MAX_PROGRAMS} programs");
+                for spec in &program.copies {
+                    let earlier = copies.entry(spec.cluster.clone()).or_default();
+                    ensure!(
+                        earlier.len() < MAX_COPIES_IN_CLUSTER,
+                        "{} has more than {MAX_COPIES_IN_CLUSTER} programs, counting replicas; spread them with `clusters`",
+                        spec.cluster
+                    );
+                    spec.check_beside(earlier.iter())?;
+                    earlier.push(spec.clone());
+                }
+                Ok(())
+            })?;
+            programs.push(program);
         }
-        at(&entry.command, |command| self.check_command(command, &entry.env))?;
-        self.programs.push(Program {
-            name: entry.name.value.clone(),
-            copies,
-            command: entry.command.value.clone(),
-            environment: entry.env.clone(),
-            forwards: entry.forward.iter().map(|one| at(one, |one| one.parse())).collect::<Result<_, _>>()?,
-        });
-        Ok(())
-    }
-
-    fn find_clusters(&self, names: &[String]) -> Result<Vec<&ClusterPlan>> {
-        ensure!(!names.is_empty(), "the list of clusters is empty; leave it out to run the program in all clusters");
-        let known: Vec<_> = self.clusters.iter().map(|cluster| cluster.name.as_str()).collect();
-        for name in names {
-            ensure!(known.contains(&name.as_str()), "no cluster {name:?} in this file, only {}", known.join(", "));
-        }
-        Ok(self.clusters.iter().filter(|cluster| names.iter().any(|name| name == cluster.name.as_str())).collect())
-    }
-
-    fn check_command(&self, command: &[String], environment: &BTreeMap<String, String>) -> Result<()> {
-        let program = command.first().context("the command is empty; write it as [PROGRAM, ARGUMENT, ...]")?;
-        if program.contains('/') {
-            ensure!(self.directory.join(program).is_file(), "no program {program:?} in {}", self.directory.display());
-        } else if let Some(path) = environment.get("PATH").map(Into::into).or_else(|| std::env::var_os("PATH")) {
-            let is_found = std::env::split_paths(&path).any(|dir| self.directory.join(dir).join(program).is_file());
-            ensure!(is_found, "no program {program:?} in PATH; a command is written [PROGRAM, ARGUMENT, ...]");
-        }
-        Ok(())
+        Ok(programs)
     }
 
     fn add_config(&mut self, path: &Path) -> Result<()> {
@@ -172,27 +208,4 @@ impl MeshFile {
         ensure!(self.config.insert(name, text).is_none(), "two files are named {stem:?}; rename one");
         Ok(())
     }
-}
-
-fn check_replicas(replicas: &usize) -> Result<usize> {
-    ensure!((1..=MAX_REPLICAS).contains(replicas), "a program has 1 to {MAX_REPLICAS} replicas in a cluster");
-    Ok(*replicas)
-}
-
-struct Mistake {
-    line: u64,
-    reason: anyhow::Error,
-}
-
-/// Uses a value of the file, and gives an error the line of that value.
-fn at<T, U>(value: &Spanned<T>, check: impl FnOnce(&T) -> Result<U>) -> Result<U, Mistake> {
-    check(&value.value).map_err(|reason| Mistake { line: value.referenced.line(), reason })
-}
-
-fn read_text(path: &Path) -> Result<String> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text));
-    let length = read.with_context(|| format!("cannot read {}", path.display()))?;
-    ensure!(length as u64 <= MAX_FILE_BYTES, "{} is larger than 1 MiB", path.display());
-    Ok(text.trim_start_matches('\u{feff}').into())
 }

@@ -1,43 +1,42 @@
 //! A mesh file as it is written (docs/start/mesh-file.md). Values that are checked later keep their lines.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use isthmus_mesh::name::ClusterName;
-use isthmus_runtime::config::{ConfigError, parse_yaml};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
-/// Messages of the parser, and what they mean to the author of a file.
-const EXPLANATIONS: [(&str, &str); 4] = [
-    ("expected sequence start", "expected a list such as [a, b]"),
-    ("expected mapping start", "expected fields such as `name: value`, with a plain space after the colon,"),
-    ("cannot deserialize null into string; use Option<String>", "expected a value, or \"\" for an empty one,"),
-    ("unexpected end of input", "expected a list of `clusters`"),
-];
+use super::{
+    explanations::explain,
+    shapes::{Extensible, Shape},
+    source::Mistake,
+};
+
+pub(super) type DependsOn = Shape<String, BTreeMap<String, Option<Extensible<Dependency>>>>;
+pub(super) type EnvironmentEntry = Shape<String, BTreeMap<String, Option<String>>>;
+pub(super) type EnvFiles = Shape<Shape<String, EnvFile>>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Document {
-    pub(super) clusters: Spanned<Vec<Spanned<ClusterEntry>>>,
-    #[serde(default)]
-    pub(super) programs: Vec<ProgramEntry>,
-    #[serde(default)]
+    pub(super) clusters: Spanned<Vec<Spanned<Extensible<ClusterEntry>>>>,
+    #[serde(default, deserialize_with = "empty_if_null")]
+    pub(super) programs: Vec<Extensible<ProgramEntry>>,
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) config: Vec<Spanned<PathBuf>>,
 }
 
 impl Document {
-    pub(super) fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let mut parsed = parse_yaml(path, text);
-        if let Err(ConfigError::Invalid { reason, line, .. }) = &mut parsed {
-            *reason = reason.replace(&format!("at line {line}, column"), "at column");
-            for (message, explanation) in EXPLANATIONS {
-                *reason = reason.replace(message, explanation);
-            }
-        }
-        parsed
+    pub(super) fn parse(text: &str) -> Result<Self, Mistake> {
+        // All programs may well share one anchor.
+        let budget = serde_saphyr::budget! { enforce_alias_anchor_ratio: false };
+        let options = serde_saphyr::options! { strict_booleans: true, budget: budget };
+        let parsed = serde_saphyr::from_str_with_options(text, options);
+        parsed.map(|Extensible(document)| document).map_err(|error| {
+            let line = error.location().map_or(0, |at| at.line());
+            let message = error.without_snippet().to_string().replace(&format!("at line {line}, column"), "at column");
+            Mistake { line, reason: anyhow::anyhow!(explain(&message)) }
+        })
     }
 }
 
@@ -46,32 +45,63 @@ impl Document {
 pub(super) struct ClusterEntry {
     pub(super) name: ClusterName,
     pub(super) region: Option<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) zones: Vec<String>,
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
+#[serde(deny_unknown_fields)]
 pub(super) struct ProgramEntry {
     pub(super) name: Spanned<String>,
-    pub(super) command: Spanned<Vec<String>>,
+    pub(super) command: Spanned<Shape>,
+    pub(super) working_dir: Option<Spanned<String>>,
+    pub(super) environment: Option<Spanned<EnvironmentEntry>>,
+    pub(super) env_file: Option<Spanned<EnvFiles>>,
+    pub(super) depends_on: Option<Spanned<DependsOn>>,
+    pub(super) restart: Option<Spanned<String>>,
+    pub(super) stop_signal: Option<Spanned<String>>,
+    pub(super) stop_grace_period: Option<Spanned<String>>,
     pub(super) clusters: Option<Spanned<Vec<String>>>,
     pub(super) replicas: Option<Spanned<usize>>,
     pub(super) namespace: Option<String>,
+    #[serde(alias = "serviceAccount")]
     pub(super) service_account: Option<String>,
-    #[serde(default, deserialize_with = "map_or_null")]
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) labels: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "map_or_null")]
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) env: BTreeMap<String, String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) ports: Vec<Spanned<String>>,
     #[serde(default)]
     pub(super) export: bool,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) forward: Vec<Spanned<String>>,
 }
 
-/// A map whose entries are all commented out is null in YAML.
-fn map_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
-    Ok(Option::<BTreeMap<String, String>>::deserialize(deserializer)?.unwrap_or_default())
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct EnvFile {
+    pub(super) path: String,
+    pub(super) required: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Dependency {
+    pub(super) condition: Condition,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+pub(super) enum Condition {
+    #[serde(rename = "service_started")]
+    Started,
+    #[serde(rename = "service_healthy")]
+    Healthy,
+    #[serde(rename = "service_completed_successfully")]
+    Completed,
+}
+
+/// A map or a list whose entries are all commented out is null in YAML.
+fn empty_if_null<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
+    Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }

@@ -29,10 +29,11 @@ fn copies_are_spread_over_zones_and_commands_stay_as_written() {
     let zones = |program: &Program| program.copies.iter().filter_map(|spec| spec.zone.clone()).collect::<Vec<_>>();
     assert_eq!(zones(&file.programs[0]), ["a", "b", "a"]);
     assert_eq!(zones(&file.programs[1]), ["a", "west-a"]);
-    assert_eq!(file.programs[0].command[2..], ["serve ${PORT}", "1.50"]);
+    assert_eq!(file.programs[0].command.words[2..], ["serve ${PORT}", "1.50"]);
     assert_eq!(file.plan(7).unwrap().clusters[1].number, 8);
     assert!(file.plan(253).is_err());
-    assert!(load(&VALID.replace("{PORT: 8000}", "")).unwrap().programs[0].environment.is_empty());
+    load(&VALID.replace("config: []", "config:")).unwrap();
+    assert!(load(&VALID.replace("{PORT: 8000}", "")).unwrap().programs[0].command.environment.is_empty());
 }
 
 #[test]
@@ -51,6 +52,21 @@ fn each_mistake_is_reported_with_its_line() {
         (VALID, "", 1, "`clusters`"),
         ("replicas: 3", "replicas: 0", 8, "1 to 20"),
         ("replicas: 3", "copies: 3", 8, "unknown field"),
+        ("replicas: 3", "image: nginx", 8, "without a container"),
+        ("replicas: 3", "restart: never", 8, "none of no, always"),
+        ("replicas: 3", "stop_signal: SIGSTOP", 8, "none of SIGTERM"),
+        ("replicas: 3", "stop_grace_period: 2h", 8, "up to 1h"),
+        ("replicas: 3", "working_dir: missing", 8, "no directory"),
+        ("replicas: 3", "env_file: missing", 8, "cannot read"),
+        ("replicas: 3", "environment: [KEY=pa$sword]", 8, "write $$sword"),
+        ("replicas: 3", "depends_on: [db]", 8, "only shop, load"),
+        ("replicas: 3", "depends_on: [shop]", 5, "shop → shop"),
+        ("replicas: 3", "depends_on: {load: {condition: service_healthy}}", 8, "has no ports"),
+        ("[sh]}", "sh a && sh b}", 11, "no shell runs it"),
+        ("[sh]}", "sh 'a}", 11, "closing quote"),
+        ("[sh]}", "'sh --colour #fff'}", 11, "quote that character"),
+        ("[sh]}", "A=1 sh}", 11, "in `environment`"),
+        ("config: []", "services: {}", 12, "under `programs`"),
         ("[8000,", "[80000,", 9, "1 to 65535"),
         ("name: load", "name: shop, ports: [1]", 11, "share one Service"),
         ("config: []", "config: [missing.yaml]", 12, "cannot read"),
@@ -58,5 +74,66 @@ fn each_mistake_is_reported_with_its_line() {
     for (right, wrong, line, reason) in mistakes {
         let error = load(&VALID.replace(right, wrong)).unwrap_err().to_string();
         assert!(error.contains(&format!("mesh.yaml:{line}: ")) && error.contains(reason), "{wrong}: {error}");
+    }
+}
+
+fn load_programs(programs: &str) -> Result<Vec<Program>> {
+    Ok(load(&format!("x-base: &sh {{command: sh}}\nclusters: [{{name: a, x-y: 1}}]\nprograms:\n{programs}"))?.programs)
+}
+
+#[test]
+fn dependencies_start_first_and_an_awaited_program_is_a_job() {
+    let text = "\
+- {<<: *sh, name: app, depends_on: {migrate: {condition: service_completed_successfully}}}
+- {<<: *sh, name: seed, restart: no, x-note: [1]}
+- {<<: *sh, name: migrate, depends_on: [db]}
+- {<<: *sh, name: db, restart: no, ports: [1]}
+- {<<: *sh, name: built, command: ./made-by-a-job}
+";
+    let programs = load_programs(text).unwrap();
+    let order: Vec<_> = programs.iter().map(|program| (program.name.as_str(), program.is_job)).collect();
+    assert_eq!(order, [("db", false), ("migrate", true), ("app", false), ("seed", true), ("built", false)]);
+    let error = |from, to| load_programs(&text.replace(from, to)).unwrap_err().to_string();
+    assert!(error("ports: [1]", "depends_on: [app]").ends_with("app → migrate → db → app"));
+    assert!(error("depends_on: [db]", "restart: always").contains("never completes"));
+}
+
+#[test]
+fn variables_and_commands_are_read_as_compose_reads_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".env");
+    let lines = "# note\r\nexport A = two words # note\nB='$A\n#'\nC=\"$A\\n\\$A\" # note\nD=a#b\nE=\nF=replaced\n";
+    std::fs::write(&path, lines).unwrap();
+    for environment in ["{F: 1.50, G: '${E:-x}${E-y}$$', UNSET: }", "[F=1.50, 'G=${E:-x}${E-y}$$', UNSET]"] {
+        let text = format!(
+            "- name: a\n  command: sh -c 'a && $$B $1' \"$A\"\n  environment: {environment}\n  \
+             env_file: [{path:?}, {{path: missing, required: false}}]"
+        );
+        let command = load_programs(&text).unwrap().remove(0).command;
+        assert_eq!(command.words, ["sh", "-c", "a && $B $1", "two words"]);
+        let values: Vec<_> = command.environment.values().collect();
+        assert_eq!(values, ["two words", "$A\n#", "two words\n$A", "a#b", "", "1.50", "x$"]);
+    }
+    for (lines, reason) in [("\nA='secret".into(), ".env:2: the closing '"), ("A=x${A-}${A-}\n".repeat(60), "16 MiB")] {
+        std::fs::write(&path, lines).unwrap();
+        let error = load_programs(&format!("- {{<<: *sh, name: a, env_file: {path:?}}}")).unwrap_err().to_string();
+        assert!(error.contains(reason) && !error.contains("secret"), "{error}");
+    }
+}
+
+#[test]
+fn oversized_input_gets_a_short_message_with_the_limit() {
+    let programs = |count| (0..count).map(|n| format!("- {{<<: *sh, name: p{n}}}\n")).collect::<String>();
+    assert_eq!(load_programs(&programs(150)).unwrap().len(), 150);
+    let long = "a".repeat(100_000);
+    let mistakes = [
+        (programs(151), ":154: a has more than 150 programs"),
+        (format!("- {{name: a, command: [&a {long}{}]}}", ", *a".repeat(700)), "once its aliases are expanded"),
+        (format!("- {{<<: *sh, name: a, labels: {{a: {long}}}}}"), "63"),
+        (format!("- {{<<: *sh, name: a, restart: {long}}}"), "none of"),
+    ];
+    for (text, reason) in mistakes {
+        let error = load_programs(&text).unwrap_err().to_string();
+        assert!(error.contains(reason) && error.len() < 600, "{error}");
     }
 }
