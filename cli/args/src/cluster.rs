@@ -19,9 +19,10 @@ pub enum ClusterCommand {
     ///
     /// Each process finishes its open requests first. The next one follows when it is ready again.
     Restart(ProcessArgs),
-    /// Make a demo service on this machine hang, fail or run out of capacity in one cluster, or work again.
+    /// Make a service on this machine hang, fail or run out of capacity in one cluster, or work again.
     ///
-    /// Its pods stay ready. The fault affects HTTP and gRPC, and lasts until `none` or until the application restarts.
+    /// It is a service of the demo or a program of your own, and stays ready. The fault affects HTTP and gRPC, and for
+    /// your programs also TCP. It lasts until `none` or until the workload is restarted.
     Fault(FaultArgs),
     /// Move traffic away from a cluster or a zone, for example before maintenance; expires after --for.
     Drain(DrainArgs),
@@ -109,7 +110,7 @@ pub struct FaultArgs {
     /// The cluster in which the service has the fault.
     #[arg(add = complete_cluster())]
     pub cluster: ClusterName,
-    /// The demo service, such as reviews, or one of its workloads, such as reviews-v1-a.
+    /// The service, such as reviews, or one of its workloads, such as reviews-v1-a.
     pub service: String,
     /// The fault, which replaces an earlier one.
     #[arg(value_enum)]

@@ -243,8 +243,19 @@ async fn copy(
         record.source = caller.peer.labels();
         application.set_called_host(record, &caller.peer.metadata().unwrap_or_default().called_host);
     };
-    let copying = copy_and_record(worker, record, &caller.peer, set_labels, |_| (), client, &mut server);
-    if permit.unless_terminated(pin!(copying)).await.is_some() {
+    let faults = worker.shared.faults.get();
+    if faults.is_some() {
+        // The kernel accepts connections for a program that hangs, too.
+        confirm(client).await;
+    }
+    let copied = {
+        let copying = pin!(copy_and_record(worker, record, &caller.peer, set_labels, |_| (), client, &mut server));
+        match faults {
+            Some(faults) => permit.unless_terminated(Box::pin(faults.copy(copying)).as_mut()).await.flatten(),
+            None => permit.unless_terminated(copying).await,
+        }
+    };
+    if copied.is_some() {
         return Ending::Closed;
     }
     // The application must not take what it has for complete.

@@ -30,6 +30,7 @@ use crate::{
         body::upload::Upload,
         headers::{EXTERNAL_ADDRESS, add_missing_host},
         http_server::{DRAIN_PROPAGATION, Patches, drain_announced, patches_change, serve_http},
+        local_reply::local_reply,
         mesh_headers::{self, DENIED, NEW_CONNECTION, NOT_OFFERED, ORIGINAL_PROTOCOL},
         response::{
             Measurement, OnEnd, Pending, count_request, ending_of, error_response, record_at_end, refuse_request,
@@ -298,7 +299,16 @@ async fn send(
     let Delivery { caller, application, version, .. } = delivery;
     admitted.follow(upload);
     let mut pending = Pending::new(worker, record, began).with_timeouts_of(&request.exchange);
-    let mut sending = pin!(forward::send_plain(worker, application.dial, &request, version));
+    let mut sending = pin!(async {
+        if let Some(faults) = worker.shared.faults.get()
+            && !Box::pin(faults.admit()).await
+        {
+            let text = b"this error was requested with `isthmus cluster fault`\n";
+            return Ok((local_reply(&request.head, 500, None, text), None));
+        }
+        let sent = forward::send_plain(worker, application.dial, &request, version).await;
+        sent.map(|(response, peer)| (response, peer.upstream.clone()))
+    });
     let sent = poll_fn(|context| {
         if request.exchange.has_given_up() {
             pending.cancel();
@@ -311,8 +321,8 @@ async fn send(
     let sent = sent.await;
     pending.answered();
     let error = match sent {
-        Ok((response, peer)) => {
-            record.details.upstream.clone_from(&peer.upstream);
+        Ok((response, upstream)) => {
+            record.details.upstream = upstream;
             let mut response = without_sidecar_headers(response);
             let on_end = admitted.answered(worker, &mut response);
             return (response, on_end);

@@ -1,4 +1,5 @@
-//! `isthmus cluster fault`: makes a demo service of a mesh on this machine hang, fail or run out of capacity.
+//! `isthmus cluster fault`: makes a service of a mesh on this machine hang, fail or run out of capacity. The demo plays
+//! its faults itself, and those of a user's program are played by its sidecar.
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -12,9 +13,12 @@ use isthmus_demo::{
 };
 use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
-    plan::{ClusterPlan, Plan, WorkloadPlan},
+    plan::{
+        ClusterPlan, Plan, WorkloadPlan,
+        workload_spec::{APP_LABEL, AddedWorkload, WorkloadKind},
+    },
 };
-use isthmus_mesh::name::ClusterName;
+use isthmus_mesh::{name::ClusterName, ports};
 use isthmus_output::stdout;
 use serde_json::json;
 
@@ -28,15 +32,16 @@ pub async fn run(target: &MeshTarget, FaultArgs { cluster, service, fault, outpu
     let state = target.local_state()?;
     // The plan outlives the mesh, so this is what tells that no mesh runs.
     command_socket::send_command(state, &MeshCommand::Status).await?;
-    let plan = state.plan()?;
+    let plan = with_only_servers(state.initial_plan()?, state.added_workloads()?);
     let cluster = find_cluster(&plan, &cluster)?;
     let workloads = find_workloads(&plan, cluster, &service)?;
-    let settings = serde_json::to_value(settings(fault))?;
     let name = &cluster.name;
     // A pod that is down does not keep the fault from the others, nor its end.
     let mut result = Ok(());
     for workload in &workloads {
-        let address = SocketAddr::new(cluster.address_of(workload), HTTP_PORT);
+        let is_demo = workload.app.is_some();
+        let address = SocketAddr::new(cluster.address_of(workload), if is_demo { HTTP_PORT } else { ports::ADMIN });
+        let settings = if is_demo { json!(settings(fault)) } else { json!(fault) };
         let posted = admin::post_json(address, fault::PATH, &settings, TIMEOUT).await.with_context(|| {
             let pod = &workload.name;
             format!("cannot change {pod} in {name}; if it was killed, run `isthmus cluster start {name}`")
@@ -52,6 +57,9 @@ pub async fn run(target: &MeshTarget, FaultArgs { cluster, service, fault, outpu
     }
     let subject = if pods == [service.as_str()] { String::new() } else { format!(" ({})", pods.join(", ")) };
     stdout::write_line(format_args!("{service} in {name}{subject} {}", effect(fault)));
+    if let Some(effect) = effect_on_tcp(fault).filter(|_| workloads.iter().any(|workload| workload.app.is_none())) {
+        stdout::write_line(format_args!("with other protocols than HTTP and gRPC, {effect}"));
+    }
     if fault != Fault::None {
         stdout::write_line(format_args!("to undo: isthmus cluster fault {name} {service} none"));
     }
@@ -80,6 +88,26 @@ fn effect(fault: Fault) -> String {
     }
 }
 
+fn effect_on_tcp(fault: Fault) -> Option<&'static str> {
+    match fault {
+        Fault::Hang => Some("no byte passes"),
+        Fault::Fail => Some("its connections are reset"),
+        Fault::Overload => Some("only new connections queue"),
+        Fault::None => None,
+    }
+}
+
+/// Returns the plan with only the workloads that can have a fault.
+fn with_only_servers(mut plan: Plan, mut added: Vec<AddedWorkload>) -> Plan {
+    plan.clusters.iter_mut().for_each(|cluster| cluster.workloads.retain(|workload| workload.app.is_some()));
+    added.retain(|workload| workload.kind == WorkloadKind::Program && !workload.spec.ports.is_empty());
+    plan.with_added(&added)
+}
+
+fn service_of(workload: &WorkloadPlan) -> Option<&str> {
+    workload.app.as_ref().or(workload.labels.get(APP_LABEL)).map(String::as_str)
+}
+
 fn find_cluster<'a>(plan: &'a Plan, name: &ClusterName) -> Result<&'a ClusterPlan> {
     plan.clusters.iter().find(|cluster| cluster.name == *name).with_context(|| {
         let names: Vec<_> = plan.clusters.iter().map(|cluster| cluster.name.as_str()).collect();
@@ -87,11 +115,11 @@ fn find_cluster<'a>(plan: &'a Plan, name: &ClusterName) -> Result<&'a ClusterPla
     })
 }
 
-/// Returns the workloads of a demo service in a cluster, or the one workload of that name.
+/// Returns the workloads of a service in a cluster, or the one workload of that name.
 fn find_workloads<'a>(plan: &Plan, cluster: &'a ClusterPlan, name: &str) -> Result<Vec<&'a WorkloadPlan>> {
     let service = parse_service(name).ok();
     let is_named = |workload: &WorkloadPlan| {
-        let Some(app) = &workload.app else { return false };
+        let Some(app) = service_of(workload) else { return false };
         let is_service = service.as_ref().is_some_and(|one| one.name() == app && one.namespace() == workload.namespace);
         is_service || app == name || workload.name == name
     };
@@ -105,11 +133,11 @@ fn find_workloads<'a>(plan: &Plan, cluster: &'a ClusterPlan, name: &str) -> Resu
     if !others.is_empty() {
         bail!("{name} does not run in {here}, but in {}", others.join(", "));
     }
-    let apps: BTreeSet<_> = cluster.workloads.iter().filter_map(|workload| workload.app.as_deref()).collect();
+    let apps: BTreeSet<_> = cluster.workloads.iter().filter_map(service_of).collect();
     if apps.is_empty() {
-        bail!("{here} runs no demo service");
+        bail!("{here} runs no demo service and no program with a port");
     }
-    bail!("{here} has no demo service {name}; it has {}", Vec::from_iter(apps).join(", "))
+    bail!("{here} has no demo service or program with a port named {name}; it has {}", Vec::from_iter(apps).join(", "))
 }
 
 #[cfg(test)]
@@ -120,6 +148,7 @@ mod tests {
 
     fn find(cluster: &str, name: &str) -> String {
         let plan = bookinfo::with_witness(bookinfo::plan(3, 1).unwrap()).unwrap();
+        let plan = with_only_servers(plan, vec![]);
         let found = find_cluster(&plan, &cluster.parse().unwrap()).and_then(|one| find_workloads(&plan, one, name));
         match found {
             Ok(workloads) => workloads.iter().map(|one| one.name.as_str()).collect::<Vec<_>>().join(" "),
@@ -138,8 +167,11 @@ mod tests {
     #[test]
     fn a_wrong_name_is_answered_with_the_right_ones() {
         assert_eq!(find("us-east", "details"), "details does not run in us-east, but in us-west");
-        assert_eq!(find("us-west", "curl"), "us-west has no demo service curl; it has details, reviews");
-        assert_eq!(find("witness", "cart"), "witness runs no demo service");
+        assert_eq!(
+            find("us-west", "curl"),
+            "us-west has no demo service or program with a port named curl; it has details, reviews"
+        );
+        assert_eq!(find("witness", "cart"), "witness runs no demo service and no program with a port");
         assert_eq!(
             find("mars", "echo"),
             "no cluster mars in this mesh; its clusters are us-east, us-west, eu-west, witness"
