@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::FromArgMatches;
 use clap_complete::{CompleteEnv, env::Shells};
-use isthmus_args::{Cli, Command, FederationArgs, LaterOptions, RoleCommand};
+use isthmus_args::{Cli, Command, FederationArgs, LaterCli, LaterOptions, RoleCommand};
 
 /// Environment variable with the name of the shell that requests completions. The script of [`Command::Completion`]
 /// sets it.
@@ -44,6 +44,9 @@ fn main() -> ExitCode {
     // Prints completions and exits if a shell requests them.
     CompleteEnv::with_factory(command_line).var(COMPLETION_VARIABLE).complete();
     let matches = command_line().get_matches();
+    if let Some(cli) = LaterCli::from_matches(&matches).unwrap_or_else(|error| error.exit()) {
+        return program::run(|| isthmus_commands::run_later(cli));
+    }
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let later = LaterOptions::from_matches(&matches).unwrap_or_else(|error| error.exit());
     program::run(|| dispatch(cli, &later))
@@ -68,7 +71,7 @@ fn dispatch(cli: Cli, later: &LaterOptions) -> anyhow::Result<()> {
         #[cfg(target_os = "linux")]
         Command::Role(role) => roles::run(role),
         #[cfg(target_os = "linux")]
-        Command::Run(args) => isthmus_run::launch(&state.resolve()?, &args),
+        Command::Run(args) => isthmus_run::launch_with(&state.resolve()?, &args, &later.run),
         #[cfg(target_os = "linux")]
         Command::RunRelay { request } => isthmus_run::relay(&request),
         #[cfg(target_os = "linux")]

@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
-use clap::CommandFactory;
+use clap::{CommandFactory, Subcommand};
 
-use crate::{Cli, LaterOptions, global::GLOBAL_OPTIONS};
+use crate::{Cli, LaterCommand, LaterOptions, global::GLOBAL_OPTIONS};
 
 /// Tasks, and the commands for each. A test compares them with the commands that exist.
 pub const GROUPS: [(&str, &[&str]); 11] = [
-    ("Try it locally", &["up", "run", "down"]),
+    ("Try it locally", &["up", "run", "logs", "down"]),
     ("Install", &["install", "upgrade", "uninstall", "migrate", "inject", "node"]),
     ("Join clusters", &["token", "join", "bootstrap", "federation", "trust"]),
     ("Add a machine", &["host", "expose", "forward"]),
@@ -29,7 +29,7 @@ pub const COMPONENTS: [&str; 8] = ["control", "gateway", "proxy", "node-agent", 
 
 /// Returns the definition of the command line.
 pub fn command() -> clap::Command {
-    let command = Cli::command().mut_subcommands(|subcommand| {
+    let command = LaterCommand::augment_subcommands(Cli::command()).mut_subcommands(|subcommand| {
         let is_hidden = subcommand.is_hide_set() || COMPONENTS.contains(&subcommand.get_name());
         // `isthmus help cluster drain` is enough; `isthmus cluster help drain` would add a line to every help text.
         LaterOptions::add_to(subcommand).disable_help_subcommand(true).hide(is_hidden)

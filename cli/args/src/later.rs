@@ -1,15 +1,65 @@
-//! The options that were added after release 0.4.0. Programs build and match the types of that release, so these cannot
-//! gain fields, and new options stand beside them.
+//! The commands and options that were added after release 0.4.0. Programs build and match the types of that release, so
+//! these cannot grow, and the additions stand beside them.
 
-use clap::{ArgMatches, Args, FromArgMatches};
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 
-use crate::switchover::SwitchoverOptions;
+use crate::{
+    ContextArgs, LogsArgs, RunOptions, StateDirArg, UpOptions,
+    expose::options::{ExposeOptions, ForwardOptions},
+    host::LaterHostCommand,
+    switchover::SwitchoverOptions,
+};
+
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum LaterCommand {
+    /// Print the output of the programs of a mesh on this machine.
+    ///
+    /// It also works after the mesh has stopped. If the mesh has no programs, it prints the logs of its components.
+    Logs(LogsArgs),
+    #[command(skip)]
+    Host(LaterHostCommand),
+}
+
+/// What [`crate::Cli`] is for the commands of release 0.4.0.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LaterCli {
+    pub contexts: ContextArgs,
+    pub state_dir: StateDirArg,
+    pub command: LaterCommand,
+}
+
+impl LaterCli {
+    /// Reads a later command from the matches of [`crate::command`]. Returns `None` for any other command.
+    ///
+    /// # Errors
+    /// Fails if the matches are those of another command line.
+    pub fn from_matches(matches: &ArgMatches) -> Result<Option<Self>, clap::Error> {
+        let command = match matches.subcommand() {
+            Some(("host", host)) if host.subcommand_name().is_some_and(LaterHostCommand::has_subcommand) => {
+                LaterCommand::Host(LaterHostCommand::from_arg_matches(host)?)
+            }
+            Some((name, _)) if LaterCommand::has_subcommand(name) => LaterCommand::from_arg_matches(matches)?,
+            _ => return Ok(None),
+        };
+        Ok(Some(Self {
+            contexts: ContextArgs::from_arg_matches(matches)?,
+            state_dir: StateDirArg::from_arg_matches(matches)?,
+            command,
+        }))
+    }
+}
 
 /// The later options of all commands. Those of the commands that were not typed have their defaults.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct LaterOptions {
+    pub expose: ExposeOptions,
+    pub forward: ForwardOptions,
+    pub run: RunOptions,
     pub switchover: SwitchoverOptions,
+    pub up: UpOptions,
 }
 
 impl LaterOptions {
@@ -19,7 +69,17 @@ impl LaterOptions {
     /// Fails if the matches are those of another command line.
     pub fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let switchover = matches.subcommand_matches("switchover").map(SwitchoverOptions::from_arg_matches);
-        Ok(Self { switchover: switchover.transpose()?.unwrap_or_default() })
+        let expose = matches.subcommand_matches("expose").map(ExposeOptions::from_matches);
+        let forward = matches.subcommand_matches("forward").map(ForwardOptions::from_arg_matches);
+        let run = matches.subcommand_matches("run").map(RunOptions::from_arg_matches);
+        let up = matches.subcommand_matches("up").map(UpOptions::from_arg_matches);
+        Ok(Self {
+            expose: expose.transpose()?.unwrap_or_default(),
+            forward: forward.transpose()?.unwrap_or_default(),
+            run: run.transpose()?.unwrap_or_default(),
+            switchover: switchover.transpose()?.unwrap_or_default(),
+            up: up.transpose()?.unwrap_or_default(),
+        })
     }
 
     /// Returns true if they make a command change the mesh, whatever its [`crate::Effect`] says.
@@ -30,7 +90,12 @@ impl LaterOptions {
     /// Adds its later options to a command below `isthmus`.
     pub(crate) fn add_to(command: clap::Command) -> clap::Command {
         match command.get_name() {
+            "expose" => ExposeOptions::add_to(command),
+            "forward" => ForwardOptions::augment_args(command),
+            "host" => LaterHostCommand::augment_subcommands(command),
+            "run" => RunOptions::augment_args(command),
             "switchover" => SwitchoverOptions::augment_args(command),
+            "up" => UpOptions::augment_args(command),
             _ => command,
         }
     }

@@ -5,10 +5,10 @@
 //! | `top_level` | the commands directly below `isthmus` |
 //! | `help` | the top-level help, with commands grouped by purpose |
 //! | `cluster`, `dashboard`, `diagnostics`, `expose`, `failover`, `federation`, `host`, `inspect`, `install`, `link`, `local`, `migrate`, `node`, `rollout`, `roles`, `switchover`, `trust` | groups of commands |
-//! | `capture`, `inject`, `run`, `tap` | options of one command each |
+//! | `capture`, `inject`, `logs`, `run`, `tap` | options of one command each |
 //! | `global`, `context` | `--context` and `--kubeconfig`; the commands that accept them |
 //! | `effect`, `confirm` | which commands only read, and which ask before they act; `--yes` |
-//! | `later` | the options that were added after 0.4.0 |
+//! | `later` | the commands and options that were added after 0.4.0 |
 //! | `completion` | names that the shell completes |
 //! | `duration`, `service_name`, `workload_name` | parsers of values |
 
@@ -36,6 +36,7 @@ mod install;
 mod later;
 mod link;
 mod local;
+mod logs;
 mod migrate;
 mod node;
 mod roles;
@@ -54,7 +55,11 @@ pub use cluster::{AddressArgs, ClusterCommand, Fault, FaultArgs, ProcessArgs};
 pub use dashboard::{CostArgs, DashboardArgs, SortKey, TrafficArgs};
 pub use diagnostics::{BugReportArgs, ComponentSelector, DiagnosticsCommand, LogLevelArgs};
 pub use effect::Effect;
-pub use expose::{ExposeArgs, ForwardArgs, StoredWorkloadArgs};
+pub use expose::{
+    ExposeArgs, ForwardArgs, StoredWorkloadArgs,
+    options::{ExposeOptions, ForwardOptions},
+    server_address::ServerAddress,
+};
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
     ServicesArgs,
@@ -62,18 +67,19 @@ pub use failover::{
 pub use federation::{FederationCommand, MemberSelector, MembersCommand, TakeOverArgs, TokenCommand};
 pub use global::ContextArgs;
 pub use help::{COMPONENTS, GROUPS, command};
-pub use host::{HostCommand, HostStartArgs};
+pub use host::{HostCommand, HostStartArgs, LaterHostCommand};
 pub use inject::{InjectArgs, ManifestFormat};
 pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
 pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
-pub use later::LaterOptions;
+pub use later::{LaterCli, LaterCommand, LaterOptions};
 pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
-pub use local::{StateDirArg, UpArgs};
+pub use local::{StateDirArg, UpArgs, UpOptions};
+pub use logs::LogsArgs;
 pub use migrate::{MigrateBackArgs, MigrateCheckArgs, MigrateCommand, MigrateFinishArgs, MigrateMoveArgs};
 pub use node::NodeCommand;
 pub use roles::{FederationArgs, ProxyArgs, RoleCommand};
 pub use rollout::{RolloutCommand, SkipArgs};
-pub use run::RunArgs;
+pub use run::{RunArgs, RunOptions};
 pub use service_name::parse_service;
 pub use switchover::{SwitchoverArgs, SwitchoverOptions};
 pub use tap::TapArgs;

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use isthmus_localmesh::state::StateDir;
 use isthmus_mesh::name::ClusterName;
+use isthmus_output::OutputFormat;
 
 use super::global::GLOBAL_OPTIONS;
 
@@ -71,6 +72,11 @@ impl StateDirArg {
         }
     }
 
+    /// Returns true if the user has chosen no directory.
+    pub fn is_default(&self) -> bool {
+        self.clone().given().is_none()
+    }
+
     fn given(self) -> Option<PathBuf> {
         self.state_dir.or_else(|| path_from_env(STATE_DIR_VARIABLE))
     }
@@ -89,6 +95,8 @@ fn path_from_env(variable: &str) -> Option<PathBuf> {
 #[derive(Debug, Args)]
 pub struct UpArgs {
     /// A file with the clusters and programs to start in place of the demo.
+    ///
+    /// If the mesh of this file is running, its programs and configuration are changed to match the file.
     #[arg(short, long, conflicts_with_all = ["clusters", "no_workloads", "no_ingress"])]
     pub file: Option<PathBuf>,
     /// Start this many clusters: up to 9, or up to 50 with --no-workloads.
@@ -129,7 +137,7 @@ pub struct UpArgs {
     #[arg(long, value_name = "NUMBER", requires = "emulate_wan")]
     pub seed: Option<u64>,
     /// Return once the mesh responds, and keep it running in the background.
-    #[arg(long)]
+    #[arg(short, long)]
     pub detach: bool,
     /// Give the first cluster the addresses 127.NUMBER.0.0/16, so that several meshes can run side by side.
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=240))]
@@ -140,6 +148,17 @@ pub struct UpArgs {
     /// Run as the background process of --detach.
     #[arg(long, hide = true)]
     pub background: bool,
+}
+
+#[derive(Debug, Default, Args)]
+#[non_exhaustive]
+pub struct UpOptions {
+    /// Check the file and list its programs, and start nothing.
+    #[arg(long, alias = "check", requires = "file", conflicts_with_all = ["clusters", "no_workloads", "no_ingress"])]
+    pub dry_run: bool,
+    /// The format of that list [default: table].
+    #[arg(short, long, value_enum, requires = "dry_run")]
+    pub output: Option<OutputFormat>,
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{
-    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LaterOptions, LinkCommand,
-    ListCommand, RoleCommand, StateDirArg,
+    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LaterCli, LaterCommand, LaterOptions,
+    LinkCommand, ListCommand, RoleCommand, StateDirArg,
 };
 use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
 use isthmus_output::terminal;
@@ -51,6 +51,26 @@ pub fn run_with(
     runtime.block_on(dispatch(command, later, contexts, state, build))
 }
 
+/// Runs a command that was added after release 0.4.0.
+///
+/// # Errors
+/// Fails if the command does.
+pub fn run_later(cli: LaterCli) -> anyhow::Result<()> {
+    match cli.command {
+        LaterCommand::Logs(_) if cli.contexts.is_given() => {
+            anyhow::bail!("this command reads the logs of a mesh on this machine; on Kubernetes, use `kubectl logs`")
+        }
+        #[cfg(target_os = "linux")]
+        LaterCommand::Logs(args) => crate::local::logs::run(&cli.state_dir.resolve()?, &args),
+        LaterCommand::Host(_) if cli.contexts.is_given() => {
+            anyhow::bail!("this command acts on this machine; leave out --context")
+        }
+        #[cfg(target_os = "linux")]
+        LaterCommand::Host(isthmus_args::LaterHostCommand::Prepare { undo }) => crate::host::prepare(undo),
+        _ => Err(needs_linux()),
+    }
+}
+
 /// Returns the error of a command that this system cannot run.
 fn needs_linux() -> anyhow::Error {
     anyhow::anyhow!(
@@ -77,7 +97,7 @@ async fn dispatch(
         | Command::Expose(_)
         | Command::Forward(_)
         | Command::Link(LinkCommand::Network(_)) => cfg_select! {
-            target_os = "linux" => machine::run(command, state).await,
+            target_os = "linux" => machine::run(command, later, state).await,
             _ => Err(needs_linux()),
         },
         Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,

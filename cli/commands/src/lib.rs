@@ -50,4 +50,4 @@ mod tokens;
 mod trust;
 mod version;
 
-pub use dispatch::{run, run_with};
+pub use dispatch::{run, run_later, run_with};

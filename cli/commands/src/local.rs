@@ -4,18 +4,24 @@
 //! | --- | --- |
 //! | [`up`] | starts a mesh and stops it at the end |
 //! | [`detach`] | starts it in the background |
+//! | [`file`] | checks a mesh file, or applies it to the running mesh |
+//! | [`earlier`] | moves a stopped mesh out of the way |
+//! | [`logs`] | the output of its processes |
 //! | [`live_view`] | renders its status, once or continuously |
 //! | [`hints`] | commands to try next |
 //! | [`commands`] | `status`, `down`, and the processes of a cluster |
-//! | [`fault`] | faults of the demo services |
+//! | [`fault`] | faults of the demo's services and of users' programs |
 //! | [`link`] | the emulated network |
 
 pub mod commands;
 mod detach;
+mod earlier;
 pub mod fault;
+mod file;
 mod hints;
 pub mod link;
 mod live_view;
+pub mod logs;
 pub mod up;
 
 use std::{path::PathBuf, time::Duration};

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::{dashboard::headline, local::live_view};
 
-/// How long `isthmus down` waits for the processes of the mesh. Each one is killed after 3 s.
+/// How long `isthmus down` waits for a mesh that no longer answers. Its programs may take longer to stop.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `isthmus down`.
@@ -30,11 +30,16 @@ pub async fn down(state: &StateDir) -> Result<()> {
 /// Stops a running mesh, and returns the id that its process had.
 pub async fn stop_mesh(state: &StateDir) -> Result<String> {
     let response = command_socket::send_command(state, &MeshCommand::Down).await?;
-    let deadline = tokio::time::Instant::now() + DOWN_TIMEOUT;
+    let mut deadline = tokio::time::Instant::now() + DOWN_TIMEOUT;
     // `isthmus up` holds the lock until its last process has ended.
     while let Err(error) = state.lock() {
         if tokio::time::Instant::now() > deadline {
-            return Err(error.context("the mesh did not stop"));
+            let status = command_socket::send_command(state, &MeshCommand::Status);
+            // It cannot answer either if it has just stopped.
+            if !matches!(tokio::time::timeout(DOWN_TIMEOUT, status).await, Ok(Ok(_))) && state.lock().is_err() {
+                return Err(error.context("the mesh did not stop"));
+            }
+            deadline += DOWN_TIMEOUT;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -96,7 +101,7 @@ async fn change_processes(
 ) -> Result<()> {
     let response = command_socket::send_command(target.local_state()?, &command).await?;
     let count = response.get(outcome).and_then(Value::as_u64).unwrap_or(0);
-    if count == 0 {
+    if count == 0 && matches!(command, MeshCommand::Start { .. }) {
         bail!("no process of {cluster} was killed, so there is none to start");
     }
     let noun = if count == 1 { "process" } else { "processes" };

@@ -1,10 +1,20 @@
 //! Commands to try next, ready to paste into the shell that started the mesh.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 use isthmus_args::StateDirArg;
-use isthmus_localmesh::{config_files::prometheus, plan::Plan, state::StateDir};
-use isthmus_mesh::{model::ingress::TARGET_PORTS, ports};
+use isthmus_localmesh::{
+    config_files::prometheus,
+    plan::{
+        Plan,
+        workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
+    },
+    state::StateDir,
+};
+use isthmus_mesh::{model::ingress::TARGET_PORTS, name::ServiceName, ports};
 
 /// Returns the commands, one line each.
 pub fn hints(plan: &Plan, state: &StateDir) -> String {
@@ -12,11 +22,15 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     let client = first.client_workload().map_or_else(String::new, |client| first.address_of(client).to_string());
     let control = first.addresses().control();
     if first.workloads.is_empty() {
+        // The mesh has just written this file, and the other hints hold without it.
+        let added = state.added_workloads().unwrap_or_default();
         return format!(
-            "dashboard: http://{control}:{}/\ntry next:\n{}  isthmus clusters; isthmus services; isthmus federation status\n\
+            "{}dashboard: http://{control}:{}/\ntry next:\n{}{}  isthmus clusters; isthmus services; isthmus federation status\n\
              state and logs: {}\n",
+            program_lines(&added),
             ports::DASHBOARD,
             alias_command(state),
+            program_commands(&added),
             state.path().display()
         );
     }
@@ -54,6 +68,44 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     )
 }
 
+fn programs(added: &[AddedWorkload]) -> impl DoubleEndedIterator<Item = &WorkloadSpec> {
+    added.iter().filter(|workload| workload.kind == WorkloadKind::Program).map(|workload| &workload.spec)
+}
+
+/// Returns `HOST:PORT` for each port of a program.
+fn addresses(spec: &WorkloadSpec) -> Vec<String> {
+    let Ok(service) = ServiceName::new(&spec.namespace, &spec.name) else { return vec![] };
+    let host = if spec.export { service.clusterset_host() } else { service.cluster_host() };
+    spec.ports.iter().map(|port| format!("{host}:{}", port.port)).collect()
+}
+
+/// Returns a line for each program, with its clusters and the addresses to call.
+pub fn program_lines(added: &[AddedWorkload]) -> String {
+    let mut clusters = BTreeMap::<_, BTreeSet<_>>::new();
+    for spec in programs(added) {
+        clusters.entry((&spec.name, addresses(spec))).or_default().insert(spec.cluster.as_str());
+    }
+    let mut text = String::from(if clusters.is_empty() { "" } else { "programs:\n" });
+    for ((name, addresses), clusters) in clusters {
+        let serves = if addresses.is_empty() { String::new() } else { format!(" serves {}", addresses.join(", ")) };
+        text.push_str(&format!("  {name} in {}{serves}\n", Vec::from_iter(clusters).join(", ")));
+    }
+    text
+}
+
+/// The examples use the last server, because the front of an application starts after its databases.
+fn program_commands(added: &[AddedWorkload]) -> String {
+    let mut text = String::from("  isthmus logs --follow\n");
+    let server =
+        programs(added).rev().find_map(|spec| Some((spec, spec.ports.first()?, addresses(spec).into_iter().next()?)));
+    let Some((WorkloadSpec { cluster, name, .. }, port, address)) = server else { return text };
+    if port.protocol.as_deref().is_none_or(|protocol| protocol == "http") {
+        text.push_str(&format!("  isthmus run --cluster {cluster} -- curl http://{address}/\n"));
+    }
+    text.push_str(&format!("  isthmus forward local 18080:{address} --cluster {cluster}    # opens 127.0.0.1:18080\n"));
+    text + &format!("  isthmus cluster fault {cluster} {name} hang    # or fail, or overload; none undoes it\n")
+}
+
 /// Returns commands for the emulated network, if there is one.
 fn network_commands(plan: &Plan, last: &str) -> String {
     match plan.clusters.first() {
@@ -82,9 +134,9 @@ fn alias_command(state: &StateDir) -> String {
 }
 
 /// Returns a text as one word of a POSIX shell.
-fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     let is_plain = text.chars().all(|character| character.is_ascii_alphanumeric() || "/._-+:,@".contains(character));
-    if is_plain { text.to_owned() } else { in_quotes(text) }
+    if is_plain && !text.is_empty() { text.to_owned() } else { in_quotes(text) }
 }
 
 fn in_quotes(text: &str) -> String {

@@ -76,7 +76,7 @@ fn cluster_lines(cluster: &ClusterStatus, links: &[LinkRow]) -> String {
         "{:<12} {:>2}/{} processes   {:>7.1} requests/s   {}\n",
         cluster.name.as_str(),
         running,
-        cluster.processes.len(),
+        cluster.processes.iter().filter(|process| !has_ended(process)).count(),
         cluster.requests_per_second,
         format_roles(cluster)
     );
@@ -89,6 +89,10 @@ fn cluster_lines(cluster: &ClusterStatus, links: &[LinkRow]) -> String {
     text.push_str(&killed_line(cluster));
     for process in cluster.processes.iter().filter(|process| needs_attention(process)) {
         text.push_str(&restart_line(process));
+    }
+    for process in cluster.processes.iter().filter(|process| has_ended(process)) {
+        let exit = escape::line(process.last_exit.as_deref().unwrap_or_default());
+        text.push_str(&format!("  · {} has ended ({exit})\n", process.name));
     }
     for error in &cluster.config_errors {
         text.push_str(&format!("  ! {}\n", escape::line(error)));
@@ -139,14 +143,22 @@ fn killed_line(cluster: &ClusterStatus) -> String {
     let names = killed.map(|process| process.name.as_str()).collect::<Vec<_>>();
     let names = match names.len() {
         0 => return String::new(),
-        number if number == cluster.processes.len() => "all processes".to_owned(),
+        number if number == cluster.processes.iter().filter(|process| !has_ended(process)).count() => {
+            "all processes".to_owned()
+        }
         _ => names.join(", "),
     };
     format!("  ! killed: {names}; start with `isthmus cluster start {}`\n", cluster.name)
 }
 
+/// Returns true for a program that does not start again, such as a job.
+fn has_ended(process: &ProcessStatus) -> bool {
+    process.role == Role::App && process.state == ProcessState::Stopped && process.last_exit.is_some()
+}
+
 fn needs_attention(process: &ProcessStatus) -> bool {
-    process.state == ProcessState::Restarting || (process.restarts > 0 && process.since_ms < 30_000)
+    process.state == ProcessState::Restarting
+        || (process.restarts > 0 && process.since_ms < 30_000 && !has_ended(process))
 }
 
 fn restart_line(process: &ProcessStatus) -> String {

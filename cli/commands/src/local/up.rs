@@ -4,21 +4,22 @@
 use std::{io::IsTerminal, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use isthmus_args::UpArgs;
+use isthmus_args::{StateDirArg, UpArgs, UpOptions};
 use isthmus_localmesh::{
     command_socket,
     mesh::Mesh,
     mesh_file::MeshFile,
     plan::{Plan, bookinfo},
+    program_report,
     state::{StartMode, StateDir},
     status::Status,
     supervisor::Event,
 };
-use isthmus_output::{stdout, terminal::TerminalSize};
+use isthmus_output::{OutputArgs, OutputFormat, stdout, terminal::TerminalSize};
 use tokio::sync::{Notify, broadcast};
 
 use crate::{
-    local::{SETTLE_TIMEOUT, detach::detach, hints::hints, isthmus_binary, live_view},
+    local::{SETTLE_TIMEOUT, detach::detach, earlier, file, hints::hints, isthmus_binary, live_view},
     shutdown::ShutdownSignal,
 };
 
@@ -29,7 +30,7 @@ const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if the mesh cannot start, for example because an address is in use.
-pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
+pub async fn run(state: StateDirArg, up: &UpArgs, options: &UpOptions) -> Result<()> {
     isthmus_runtime::disk::create_private_files();
     let file = up.file.as_deref().map(MeshFile::load).transpose()?;
     let plan = match &file {
@@ -44,6 +45,21 @@ pub async fn run(state: &StateDir, up: &UpArgs) -> Result<()> {
     plan.tuning.wan_seed = up.seed;
     plan.tuning.outage_timeout_seconds =
         up.outage_timeout.filter(|seconds| *seconds != isthmus_wire::OUTAGE_TIMEOUT_SECONDS);
+    if options.dry_run {
+        let output = OutputArgs { output: options.output.unwrap_or(OutputFormat::Table) };
+        return file::check(&file.unwrap_or_default(), output);
+    }
+    // If the demo does not fit a directory that the user has named, an option was probably forgotten.
+    let may_replace = file.is_some() || state.is_default();
+    let state = &state.resolve_for_up()?;
+    if let Some((path, file)) = up.file.as_ref().zip(file.as_ref())
+        && state.is_running()
+    {
+        return file::reload(state, path, file, &plan).await;
+    }
+    if may_replace && let Some(path) = earlier::set_aside(state, &plan)? {
+        stdout::write_line(format_args!("  an earlier mesh had other clusters, and was moved to {}", path.display()));
+    }
     if up.detach && !up.background {
         return detach(state, up).await;
     }
@@ -89,6 +105,10 @@ async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -
     }
     let down = Arc::new(Notify::new());
     tokio::spawn(command_socket::serve(command_socket::listen(state)?, Arc::clone(&mesh), Arc::clone(&down)));
+    let reports = tokio::spawn({
+        let mesh = Arc::clone(&mesh);
+        async move { program_report::run(&mesh).await }
+    });
     let restarts = tokio::spawn(print_restarts(mesh.supervisor.events(), up.plain || !std::io::stdout().is_terminal()));
     let started = tokio::select! {
         started = mesh.bring_up(|step| stdout::write_line(format_args!("  {step}"))) => Some(started),
@@ -109,8 +129,21 @@ async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -
         None => Ok(()),
     };
     restarts.abort();
+    reports.abort();
     stdout::write_line("stopping the mesh");
-    result.and(mesh.stop().await)
+    result.and(stop_mesh(&mesh).await)
+}
+
+/// Programs may have long grace periods, so a further Ctrl-C kills them.
+async fn stop_mesh(mesh: &Mesh) -> Result<()> {
+    tokio::select! {
+        stopped = mesh.stop() => return stopped,
+        Ok(()) = tokio::signal::ctrl_c() => {}
+    }
+    for cluster in &mesh.plan.clusters {
+        mesh.supervisor.kill(&cluster.name, &[]).await?;
+    }
+    anyhow::bail!("interrupted while the mesh stopped, so its remaining processes were killed")
 }
 
 /// Returns the status of the mesh once all clusters see each other as healthy, or after [`SETTLE_TIMEOUT`].
