@@ -14,5 +14,6 @@ mod rejected_policies;
 pub mod resolver;
 mod saved_texts;
 mod unique_objects;
+pub(crate) mod unopened;
 
 pub use isthmus_config::search;

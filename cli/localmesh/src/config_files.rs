@@ -1,6 +1,8 @@
 //! Writes the files that the processes of a plan need: keys, enrolments and configuration. Existing keys and edited
 //! files are kept.
 
+#[cfg(target_os = "linux")]
+mod access;
 mod host;
 pub mod process_config;
 pub mod prometheus;
@@ -40,6 +42,8 @@ fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     if let Some(settings) = &plan.host {
+        #[cfg(target_os = "linux")]
+        access::keep_readable(&state.config_dir(name));
         write_yaml(&state.config_dir(name).join(host::CLUSTER_FILE), &host::mesh_cluster(settings, cluster))?;
     }
     isthmus_runtime::federation_key::load_or_create(state.federation_key(name))

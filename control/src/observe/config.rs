@@ -20,7 +20,10 @@ use isthmus_kubernetes::object::MANAGER_ANNOTATION;
 use isthmus_mesh::changed_keys::is_same;
 
 use self::document::Document;
-use crate::objects::{Diagnostic, SourceSnapshot};
+use crate::{
+    objects::{Diagnostic, SourceSnapshot},
+    sources::unopened,
+};
 
 /// The number of faults of an object.
 const MAX_FAULTS: usize = 10;
@@ -86,7 +89,7 @@ impl ConfigTracker {
             {
                 row.excerpt = self.document(file, line).and_then(|document| document.excerpt(line));
             }
-            if rejected.is_none_or(|one| (&one.kind, &one.name) != (&row.kind, &row.name)) {
+            if rejected.is_none_or(|one| (&one.kind, &one.name) != (&row.kind, &row.name) && !is_stand_in(object)) {
                 objects.push(row);
             }
         }
@@ -149,7 +152,11 @@ impl ConfigTracker {
             let (kind, name) = of_api_server.unwrap_or(("File", file));
             (kind.to_owned(), name.to_owned())
         });
+        let objects = self.last.objects.get(file);
         let note = match findings.iter().find(|finding| finding.kind == Kind::DeniesAll && finding.file == *file) {
+            Some(_) if objects.is_some_and(|objects| objects.iter().any(|object| is_stand_in(object))) => {
+                "it may have policies, so all requests to the workloads of this cluster are denied"
+            }
             Some(denial) => &denial.reason,
             None if is_active => "its last good version is in force",
             None => "no version of it is in force",
@@ -189,6 +196,11 @@ impl ConfigTracker {
             ..ConfigObject::default()
         }
     }
+}
+
+/// Returns true for the policy that stands for a file that cannot be opened. No user has written it.
+fn is_stand_in(object: &Object) -> bool {
+    object.line == 0 && object.metadata.name == unopened::POLICY_NAME
 }
 
 /// The objects of Kubernetes itself are listed only with a fault.

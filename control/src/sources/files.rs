@@ -10,11 +10,12 @@ use isthmus_runtime::{disk, drain::Drain};
 
 use super::{
     directory,
-    last_valid::ValidatedFiles,
+    last_valid::{Unreadable, ValidatedFiles},
     parser::Parser,
     rejected_policies::RejectedPolicies,
     saved_texts::{SavedState, SavedTexts},
     unique_objects::UniqueObjects,
+    unopened,
 };
 use crate::{
     objects::{self, Diagnostic, FileStatus, Objects, SourceSnapshot},
@@ -57,8 +58,14 @@ impl Source {
         let aside = disk::aside(&file);
         let (state_files, saved) = SavedTexts::open(file)?;
         let loaded = saved.is_some();
-        let SavedState { texts, winners, rejected, .. } = saved.unwrap_or_default();
-        let validated_files = ValidatedFiles::from_saved(texts, parse_saved_file).with_rejected(rejected, parse_file);
+        let SavedState { texts, winners, rejected, unopened, .. } = saved.unwrap_or_default();
+        let mut validated_files =
+            ValidatedFiles::from_saved(texts, parse_saved_file).with_rejected(rejected, parse_file);
+        // They go on denying even if their folder cannot be listed any more.
+        for name in unopened {
+            validated_files
+                .mark_unreadable(&name, Unreadable { reason: "it is not read yet".into(), partial_text: None });
+        }
         let mut policies = RejectedPolicies::default();
         let unique = UniqueObjects::from_saved(&policies.active(&validated_files, recover_policies), &winners);
         Ok(Self {
@@ -125,7 +132,9 @@ impl Source {
                 self.update_skipped() || was_unlisted
             }
             Err(error) => {
-                let reason = format!("the directory cannot be listed: {error}; the last valid objects stay active");
+                let reason = format!(
+                    "the directory cannot be listed: {error}; make it readable, and until then the last valid objects stay active"
+                );
                 self.list_error.replace(reason.clone()) != Some(reason)
             }
         }
@@ -145,12 +154,13 @@ impl Source {
 
     async fn publish(&mut self) {
         let mut files = self.validated_files.invalid_statuses();
-        let active = self.unique.update(&self.policies.active(&self.validated_files, recover_policies), &mut files);
+        let mut active = self.unique.update(&self.policies.active(&self.validated_files, recover_policies), &mut files);
+        unopened::deny_all(&mut active, self.validated_files.unknown());
         if let Some(reason) = self.list_error.clone() {
             let file = self.directory.display().to_string();
             let error =
                 Diagnostic { file: file.clone(), line: 0, field: String::new(), kind: finding::Kind::Invalid, reason };
-            files.push((file, false, vec![error]));
+            files.push((file, self.loaded, vec![error]));
         }
         let logged: BTreeMap<_, _> = self.invalid.iter().map(|(file, _, errors)| (file, errors)).collect();
         let changed = files.iter().filter(|(file, _, errors)| logged.get(file) != Some(&errors));
@@ -199,6 +209,7 @@ impl Source {
     fn state(&self) -> SavedState {
         let mut state = SavedState::new(self.validated_files.active_texts(), self.unique.winners());
         state.rejected = self.policies.texts();
+        state.unopened = self.validated_files.unknown().cloned().collect();
         state
     }
 }

@@ -3,7 +3,10 @@
 //! Each file is validated separately. If a file becomes invalid, its last valid content stays active, also after a
 //! restart. Deleting a file removes its objects. If the directory cannot be read, nothing changes.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_config::compile::finding;
 pub use isthmus_config::search::Unreadable;
@@ -21,12 +24,14 @@ pub struct ValidatedFiles<T> {
     active: PersistentMap<String, T>,
     /// The errors of the files that have any.
     errors: BTreeMap<String, Vec<Diagnostic>>,
+    /// The files that cannot be opened, and the folders that cannot be listed.
+    unopened: BTreeSet<String>,
 }
 
 impl<T> Default for ValidatedFiles<T> {
     fn default() -> Self {
         let (last_read, last_valid, active, errors) = Default::default();
-        Self { last_read, last_valid, active, errors }
+        Self { last_read, last_valid, active, errors, unopened: BTreeSet::new() }
     }
 }
 
@@ -110,6 +115,7 @@ impl<T: Clone> ValidatedFiles<T> {
         if self.has(file, &Ok(Arc::clone(&text))) {
             return false;
         }
+        self.unopened.remove(file);
         self.last_read.insert(file.to_owned(), Arc::clone(&text));
         let last_valid = self.last_valid.get(file).map(AsRef::as_ref);
         match parsed {
@@ -131,15 +137,30 @@ impl<T: Clone> ValidatedFiles<T> {
         self.last_valid.remove(file);
         self.active.remove(file);
         self.errors.remove(file);
+        self.unopened.remove(file);
     }
 
     /// Takes note that a file cannot be read. Returns true if that changes anything.
     pub fn mark_unreadable(&mut self, file: &str, Unreadable { reason, partial_text }: Unreadable) -> bool {
         let errors = vec![unreadable(file, reason)];
+        match partial_text {
+            Some(_) => self.unopened.remove(file),
+            None => self.unopened.insert(file.to_owned()),
+        };
         let new_text = partial_text.filter(|text| self.last_read.get(file).is_none_or(|last| **last != **text));
         let changed = self.errors.insert(file.to_owned(), errors.clone()) != Some(errors) || new_text.is_some();
         self.last_read.extend(new_text.map(|text| (file.to_owned(), text)));
         changed
+    }
+
+    /// Returns the files and folders that cannot be opened, and of which no content is active.
+    pub(super) fn unknown(&self) -> impl Iterator<Item = &String> {
+        self.unopened.iter().filter(|name| !self.has_content(name))
+    }
+
+    /// Returns true if some content of a file is active, or of any file in a folder.
+    fn has_content(&self, name: &str) -> bool {
+        self.active.contains_key(name) || name.ends_with('/') && self.active.keys().any(|file| file.starts_with(name))
     }
 
     /// Returns the active content of each file.
@@ -180,7 +201,7 @@ impl<T: Clone> ValidatedFiles<T> {
 
     /// Returns each file that has errors with these, and whether some content of it is active.
     pub fn invalid(&self) -> impl Iterator<Item = (&str, bool, &[Diagnostic])> {
-        self.errors.iter().map(|(file, errors)| (file.as_str(), self.active.contains_key(file), errors.as_slice()))
+        self.errors.iter().map(|(file, errors)| (file.as_str(), self.has_content(file), errors.as_slice()))
     }
 
     /// Returns a copy of the same.

@@ -33,6 +33,9 @@ pub(super) struct SavedState {
     /// The invalid texts that have security policies.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) rejected: BTreeMap<String, String>,
+    /// The files and folders that deny all requests, because nothing is known of their content.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) unopened: Vec<String>,
     /// Set if segments may continue this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<u64>,
@@ -154,8 +157,9 @@ impl SavedTexts {
 
     /// Returns `None` if everything must be written.
     fn changes_to(&self, state: &SavedState) -> Option<Changes> {
-        let written =
-            self.written.as_ref().filter(|old| old.winners == state.winners && old.rejected == state.rejected)?;
+        let written = self.written.as_ref().filter(|old| {
+            old.winners == state.winners && old.rejected == state.rejected && old.unopened == state.unopened
+        })?;
         let mut changes = Changes { generation: written.generation?, texts: BTreeMap::new(), edits: BTreeMap::new() };
         for file in changed_keys(&written.texts, &state.texts, is_same) {
             let old = written.texts.get(file).filter(|old| old.len() >= FULL_SEGMENT_BYTES);

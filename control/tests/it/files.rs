@@ -256,3 +256,29 @@ async fn no_policy_is_lost_by_a_syntax_error_and_a_restart_without_the_directory
     other.disconnect();
     control.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_files_that_cannot_be_opened_deny_in_every_namespace_until_all_are_mended() {
+    let cluster = TestCluster::new(59);
+    let mesh_config = "apiVersion: install.istio.io/v1alpha1
+kind: IstioOperator
+metadata: {name: mesh}
+spec: {meshConfig: {rootNamespace: platform}}";
+    cluster.write("mesh.yaml", mesh_config);
+    // Not even root can open a link to itself.
+    for file in ["a.yaml", "b.yaml"] {
+        std::os::unix::fs::symlink(file, cluster.path("config").join(file)).unwrap();
+    }
+    let control = cluster.start();
+    let identity = cluster.identity("bookinfo", "reviews", "reviews-v1").await;
+    let mut client = cluster.subscribe(&identity, Role::Proxy, "reviews-v1");
+    let denies = |client: &Client| format!("{:?}", client.resources).contains("unreadable-file");
+    client.until("the denial", denies).await;
+    cluster.write("a.yaml", SERVICE);
+    client.until("the service of the mended file", |client| ports(client) == [9080]).await;
+    assert!(denies(&client));
+    std::fs::remove_file(cluster.path("config/b.yaml")).unwrap();
+    client.until("the end of the denial", |client| !denies(client)).await;
+    client.disconnect();
+    control.stop().await;
+}

@@ -113,6 +113,8 @@ impl Search<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err("it is a link to nothing".into()),
             // Reading fails too. That is an error, and keeps the last valid content in force.
             Err(_) if is_document => return Ok(false),
+            // It may be a folder with policies. Listing it fails too, which has the same effect.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(true),
             Err(error) => return Err(format!("it cannot be examined: {error}")),
         };
         if metadata.is_dir() && SKIPPED_FOLDERS.contains(&&*name(path)) {

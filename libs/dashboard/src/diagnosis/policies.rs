@@ -17,7 +17,9 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
         if let more @ 1.. = policies.count() {
             text.push_str(&format!("; further rejected policies: {more}"));
         }
-        let remedy = format!("correct it; `isthmus config --at {cluster}` lists the faults");
+        let fix = faults.first().map(|fault| fault.fix.as_str()).filter(|fix| kind == "File" && !fix.is_empty());
+        let fix = fix.unwrap_or("correct it");
+        let remedy = format!("{fix}; `isthmus config --at {cluster}` lists the faults");
         Some(Symptom::new(ProblemKind::PolicyRejected, text).cluster(cluster.as_str()).remedy(remedy))
     });
     symptoms.collect()
