@@ -16,6 +16,7 @@ mod config;
 mod federation;
 mod gauges;
 pub mod history;
+mod inventory;
 mod member_trust;
 mod store;
 mod transfers;
@@ -25,8 +26,8 @@ use std::{sync::Arc, time::Duration};
 use isthmus_dashboard::{
     Dashboard, Error,
     api::{
-        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Prices, Range, Rollout, Scenario, Service,
-        ServiceDetail, Simulation, Trust, overview::Mesh,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Prices, Program, Range, Rollout, Scenario,
+        Service, ServiceDetail, ServicePage, Simulation, Trust, overview::Mesh,
     },
     series::Series,
 };
@@ -77,7 +78,8 @@ impl Observer {
             let dashboard = Dashboard::new(cluster.clone(), saved, totals, unix_ms());
             let (reports, member) = watch::channel(member_trust::unreported());
             let follow_member = member_trust::follow(authority.ca.clone(), exchange.clone(), reports);
-            *this.collector.lock().await = Some(Collector::new(cluster, dashboard, exchange, authority, member));
+            *this.collector.lock().await =
+                Some(Collector::new(cluster, dashboard, exchange, authority, member, &state_dir));
             drain.unless_draining(async { tokio::join!(this.refresh_every_second(), follow_member) }).await;
         });
         observer
@@ -142,11 +144,21 @@ impl Observer {
         json.map_err(|error| Error::Unavailable(format!("the services cannot be encoded: {error}")))
     }
 
-    /// Answers `GET services/{namespace}/{name}`.
+    /// Answers `GET programs`.
+    pub(crate) async fn programs(&self) -> Result<Vec<Program>, Error> {
+        self.answer(Dashboard::programs).await
+    }
+
+    /// Returns a service with its series, routes and calls.
     pub async fn service(&self, name: String, range: Range) -> Result<ServiceDetail, Error> {
+        self.service_page(name, range).await.map(|page| page.detail)
+    }
+
+    /// Answers `GET services/{namespace}/{name}`.
+    pub(crate) async fn service_page(&self, name: String, range: Range) -> Result<ServicePage, Error> {
         let name = self.answer(move |dashboard| dashboard.service(&name).map(|_| name)).await??;
         let series = self.store.read(Some(&name), range).await;
-        self.answer(move |dashboard| dashboard.service_detail(&name, &series)).await?
+        self.answer(move |dashboard| dashboard.service_page(&name, &series)).await?
     }
 
     /// Answers `GET graph`.

@@ -8,6 +8,9 @@ tests:
       - &component {series: 'isthmus_component_info{job="mesh",instance="a",local_cluster="east"}', values: 1x60}
       - series: 'isthmus_gateway_path_state{job="mesh",instance="a",cluster="west",state="up"}'
         values: 1x29 0x30
+      - series: 'isthmus_gateway_path_state{job="mesh",instance="a",cluster="laptop",state="up"}'
+        values: 0x60
+      - {series: 'isthmus_control_cluster_offline{job="mesh",instance="b",cluster="laptop"}', values: 1x60}
     alert_rule_test:
       - {alertname: IsthmusClusterUnreachable, eval_time: 30m}
       - alertname: IsthmusClusterUnreachable

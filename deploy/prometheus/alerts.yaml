@@ -9,6 +9,7 @@ groups:
             isthmus_gateway_path_state{state=~"up|draining"}
             * on (job, instance) group_left (local_cluster) isthmus_component_info
           ) == 0
+          unless on (cluster) isthmus_control_cluster_offline
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -32,12 +32,13 @@ struct Events {
 
 pub(super) fn routes(observer: Observer) -> Router {
     let service = async |mesh: Mesh, Path(name): Path<String>, query: Parsed<Series>| {
-        json(mesh.service(name, query?.range).await)
+        json(mesh.service_page(name, query?.range).await)
     };
     Router::new()
         .route("/mesh", get(async |mesh: Mesh, query: Parsed<Series>| json(mesh.overview(query?.range).await)))
         .route("/services", get(services))
         .route("/services/{*name}", get(service))
+        .route("/programs", get(async |mesh: Mesh| json(mesh.programs().await)))
         .route("/graph", get(async |mesh: Mesh| json(mesh.graph().await)))
         .route("/traffic", get(async |mesh: Mesh, query: Parsed<CostQuery>| json(mesh.costs(query?.0).await)))
         .route("/events", get(async |mesh: Mesh, query: Parsed<Events>| json(mesh.events(query?.since_ms).await)))

@@ -40,6 +40,8 @@ metric_catalog! {
     DEMAND_REQUESTS_PER_SECOND: GaugeVec = "isthmus_control_demand_requests_per_second" { service };
     /// Operations that apply to this cluster: `drain`, `drainZone`, `evacuate`, `pin` or `drill`.
     OPERATIONS: GaugeVec = "isthmus_control_operations" { operation };
+    /// 1 for each machine that is off or asleep, and has no address, no vote and no exports.
+    CLUSTER_OFFLINE: GaugeVec = "isthmus_control_cluster_offline" { cluster };
     /// 1 for each problem of the mesh that `isthmus status` would name, with the `level` `notice` or `warning`. All
     /// clusters report the whole mesh. At most 500 are named.
     PROBLEMS: GaugeVec = "isthmus_control_problems" { kind, level, cluster, service };

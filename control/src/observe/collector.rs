@@ -1,7 +1,7 @@
 //! The work of each second: renews and publishes the local summary, takes those of other clusters, and updates the
 //! dashboard.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use isthmus_dashboard::{
     Dashboard, Member,
@@ -17,6 +17,7 @@ use super::{
     clocks::Clocks,
     config::ConfigTracker,
     federation::{federation, member_problem},
+    inventory::InventoryTracker,
     store::Store,
     transfers,
 };
@@ -37,6 +38,7 @@ pub(super) struct Collector {
     authority: Authority,
     member: watch::Receiver<Process>,
     config: ConfigTracker,
+    inventory: InventoryTracker,
     clocks: Clocks,
     ledger: Ledger,
     summary: Summary,
@@ -52,6 +54,7 @@ impl Collector {
         exchange: Exchange,
         authority: Authority,
         member: watch::Receiver<Process>,
+        state_dir: &Path,
     ) -> Self {
         let (config, summary, received) = Default::default();
         Self {
@@ -62,6 +65,7 @@ impl Collector {
             authority,
             member,
             config,
+            inventory: InventoryTracker::new(state_dir),
             clocks: Clocks::default(),
             ledger: Ledger::default(),
             summary,
@@ -96,9 +100,11 @@ impl Collector {
         is_news |= kinds(&self.summary.status) != kinds(&status);
         self.summary.status.set(status);
         if let Some((catalog, sources, compiled)) = catalog {
+            self.inventory.set_services(&catalog, &compiled.resources);
             is_news |= self.summary.catalog.set(catalog);
             is_news |= self.summary.config.set(self.config.describe(sources, &compiled.diagnostics, now_ms));
         }
+        is_news |= self.inventory.update();
         processes.push(self.member.borrow().clone());
         let trust = self.authority.describe(window.as_ref(), &trusted_roots, &processes, &self.summary.trust, now_ms);
         is_news |= has_trust_changed(&self.summary.trust, &trust);
@@ -108,10 +114,11 @@ impl Collector {
             self.summary.transfers.set(self.ledger.advance(self.summary.status.uptime_ms));
             self.summary.traffic.set(window.traffic);
         }
-        if is_news && let Err(error) = self.exchange.publish(self.shared.update(&self.summary).encode().into()) {
-            tracing::warn!(%error, "other clusters do not get the summary of this one");
+        if is_news {
+            self.publish();
         }
         self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);
+        self.dashboard.set_inventory(&self.cluster, self.inventory.current.clone());
         self.receive(&membership.members);
         let details = self.exchange.member().borrow().clone();
         // A member without a mesh has problems at most.
@@ -122,6 +129,13 @@ impl Collector {
         store.save(&mut self.dashboard);
         self.authority.trust.observe(self.mesh_trust(processes));
         self.is_ready = true;
+    }
+
+    fn publish(&mut self) {
+        let bytes = self.shared.update(&self.summary).encode_with(&self.inventory.current);
+        if let Err(error) = self.exchange.publish(bytes.into()) {
+            tracing::warn!(%error, "other clusters do not get the summary of this one");
+        }
     }
 
     /// Returns what the local member reports, and the wrong clocks.

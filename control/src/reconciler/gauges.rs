@@ -75,6 +75,9 @@ impl Reconciler {
     }
 
     fn add_cluster_gauges(&self, gauges: &mut Gauges) {
+        for cluster in self.observed.offline() {
+            gauges.set(&catalog::CLUSTER_OFFLINE, &[cluster.as_str()], 1.0);
+        }
         // A cluster without gateways and without a path is a witness, which serves no requests.
         for row in
             self.cluster_rows().iter().filter(|row| !row.is_local && (row.tunnels > 0 || !row.gateways.is_empty()))

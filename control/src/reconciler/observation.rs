@@ -15,7 +15,7 @@ use isthmus_dashboard::{
     summary::{Catalog, OpenConnections, Peer, Status, Traffic},
 };
 use isthmus_mesh::{
-    failover::failure_detector::HEARTBEAT_TIMEOUT,
+    failover::failure_detector::{HEARTBEAT_TIMEOUT, PATH_TIMEOUT},
     model::{ClusterHealth, Resource},
     name::ClusterName,
     statement::Content,
@@ -30,6 +30,9 @@ use crate::{
     objects::SourceSnapshot,
     trust::Process,
 };
+
+/// The property with which a cluster declines a vote in the federation.
+const VOTER_PROPERTY: &str = "voter.isthmus.dev";
 
 /// The local cluster at one moment.
 #[derive(Debug)]
@@ -74,6 +77,13 @@ pub(super) struct Observed {
     peers: BTreeMap<ClusterName, Peer>,
     /// The number of the next event of the history.
     next_event: u64,
+}
+
+impl Observed {
+    /// Returns the machines that are off or asleep, and that no cluster depends on.
+    pub(super) fn offline(&self) -> impl Iterator<Item = &ClusterName> {
+        self.peers.iter().filter(|(_, peer)| peer.is_offline()).map(|(name, _)| name)
+    }
 }
 
 impl Reconciler {
@@ -142,11 +152,20 @@ impl Reconciler {
         let contents = self.remote_clusters.as_ref().and_then(|remote| remote.contents.get(name));
         let exports = contents.is_some_and(|contents| !contents.services().is_empty());
         let is_witness = row.gateways.is_empty() && row.tunnels == 0 && !exports;
-        let mut peer = if is_witness || self.settings.gateways.is_empty() && row.paths.is_empty() {
+        // Two clusters without an address have a path only by transit. The diagnosis says when they need that.
+        let are_apart = row.gateways.is_empty() && row.paths.is_empty() && self.settings.advertised_gateways.is_empty();
+        let mut peer = if is_witness || are_apart || self.settings.gateways.is_empty() && row.paths.is_empty() {
             by_heartbeat(row.heartbeat_age_ms)
         } else {
             by_path(row, self.observed.measurements.bytes_per_second(name), unix_ms)
         };
+        let info = contents.and_then(|contents| contents.get("card")?.cluster_info());
+        let declines_vote =
+            info.and_then(|info| info.properties.get(VOTER_PROPERTY)).is_some_and(|vote| vote == "false");
+        // A laptop only calls others, so the mesh loses nothing while it sleeps.
+        if declines_vote && !exports && row.gateways.is_empty() && is_silent(&peer, row) {
+            peer = Peer::offline();
+        }
         peer.member_error.clone_from(&row.member_error);
         let last = self.observed.peers.get(name);
         peer.link.since_ms =
@@ -194,6 +213,12 @@ impl Reconciler {
         });
         operations.collect()
     }
+}
+
+/// The path counts as lost before the heartbeats do, so its timeout applies to both.
+fn is_silent(peer: &Peer, row: &ClusterRow) -> bool {
+    let is_heard = row.heartbeat_age_ms.is_some_and(|age_ms| Duration::from_millis(age_ms) < PATH_TIMEOUT);
+    !is_heard && matches!(peer.health, Health::Down | Health::Unreachable | Health::Unknown)
 }
 
 fn by_heartbeat(age_ms: Option<u64>) -> Peer {

@@ -13,6 +13,7 @@ mod link_finding;
 mod mesh;
 mod operations;
 pub mod overview;
+mod programs;
 mod rollouts;
 mod services;
 mod session;
@@ -23,7 +24,7 @@ use schemars::JsonSchema;
 
 pub use self::{
     config::*, costs::*, events::*, failover::*, federation::*, frozen::*, link_finding::*, mesh::*, operations::*,
-    rollouts::*, services::*, session::*, trace::*, trust::*,
+    programs::*, rollouts::*, services::*, session::*, trace::*, trust::*,
 };
 
 /// The body of each route.
@@ -32,7 +33,8 @@ pub use self::{
 struct Api {
     mesh: overview::Mesh,
     services: Vec<Service>,
-    service: ServiceDetail,
+    service: ServicePage,
+    programs: Vec<Program>,
     graph: Graph,
     traffic: Costs,
     events: Vec<Event>,

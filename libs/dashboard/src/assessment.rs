@@ -59,12 +59,15 @@ pub(crate) struct Assessment {
 
 impl Assessment {
     pub(crate) fn new(state: &State) -> Self {
-        let peers = || state.names().filter_map(|name| state.peer(name));
+        let peers = || state.names().filter_map(|name| state.peer(name)).filter(|peer| !peer.is_offline());
         let is_isolated = peers().count() > 1 && peers().all(Peer::has_no_path);
         let clusters: BTreeMap<_, _> =
             state.names().map(|name| (name.clone(), verdict(state, name, is_isolated))).collect();
         // Observers notice the return of a cluster at different moments.
-        let works = |name| clusters.get(name).is_some_and(|one| !one.is_lost && one.health != Health::Recovering);
+        let works = |name| {
+            !state.is_offline(name)
+                && clusters.get(name).is_some_and(|one| !one.is_lost && one.health != Health::Recovering)
+        };
         let mut cuts = BTreeMap::new();
         for (from, summary) in state.reporting().filter(|(from, _)| works(*from)) {
             for (to, peer) in
@@ -112,7 +115,7 @@ fn verdict(state: &State, cluster: &ClusterName, is_isolated: bool) -> Verdict {
             _ if *cluster != state.local => (Health::Unknown, "it has not been seen yet"),
             (None, _) => (Health::Degraded, "its federation member is not connected"),
             (_, Some(_)) => (Health::Recovering, "other clusters reach it again; traffic returns gradually"),
-            _ => (Health::Healthy, "it gives this answer"),
+            _ => (Health::Healthy, "its control plane and its federation member are running"),
         };
         let since_ms = recovering.map_or(state.started_ms, |peer| peer.since_ms);
         return Verdict { health, why: why.into(), since_ms, is_lost: false };

@@ -23,7 +23,7 @@ use crate::{
     rates::Rates,
     series::{self, Record, Recorder, Series},
     state::{Membership, Received, State},
-    summary::{CatalogReader, Entry, InvalidSummary, RouteState, Summary},
+    summary::{CatalogReader, Entry, InvalidSummary, Inventory, Part, RouteState, Summary},
     views::clusters::west_to_east,
 };
 
@@ -84,12 +84,16 @@ impl Dashboard {
     /// Fails if it is invalid. The last one stays, and ages.
     pub fn receive(&mut self, cluster: &ClusterName, bytes: &[u8], at_ms: u64) -> Result<(), InvalidSummary> {
         let Some(received) = self.state.received.get_mut(cluster) else {
+            let inventory = Part::<Inventory>::default().next_in(bytes)?;
             self.set_summary(cluster, Summary::default().decode_next(bytes)?, at_ms);
+            self.set_inventory(cluster, inventory);
             return Ok(());
         };
         let traffic = received.summary.traffic.clone();
         let services = received.summary.catalog.entries.len();
+        let inventory = received.inventory.next_in(bytes)?;
         let replaced = received.summary.advance(bytes, &mut received.reader)?;
+        received.inventory = inventory;
         received.at_ms = at_ms;
         self.news.traffic |= !traffic.is_same(&received.summary.traffic);
         if let Some(replaced) = replaced {
@@ -107,6 +111,13 @@ impl Dashboard {
         if !last.catalog.is_same(&received.summary.catalog) {
             received.reader = CatalogReader::default();
             self.follow_catalog(cluster, &last.catalog.entries, last.catalog.entries.len());
+        }
+    }
+
+    /// Takes the inventory of a cluster whose summary is known.
+    pub fn set_inventory(&mut self, cluster: &ClusterName, inventory: Part<Inventory>) {
+        if let Some(received) = self.state.received.get_mut(cluster) {
+            received.inventory = inventory;
         }
     }
 

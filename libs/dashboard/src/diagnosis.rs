@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | `clusters` | changed addresses, full disks, missing gateways, stopped members |
 //! | `links` | missing paths, reinstalled clusters, packet loss, and the findings of gateways |
+//! | `transit` | two clusters without an address that need each other |
 //! | `federation` | members that do not replicate, a lost quorum, a single voter |
 //! | `reported` | what members find themselves, and wrong clocks |
 //! | `certificates` | authorities and certificates that expire |
@@ -15,6 +16,7 @@
 //! | `applications`, `advice` | where the requests of these applications go, and what to do |
 //! | `incidents` | denied, rejected and failing callers, reset connections, and traffic that constraints rule out |
 //! | `policies` | rejected policies that protect something |
+//! | `programs` | programs that keep crashing, and failed jobs |
 //! | `services` | unhealthy endpoints, and exports that disagree |
 
 mod advice;
@@ -27,10 +29,12 @@ mod incidents;
 mod latency;
 mod links;
 mod policies;
+pub(crate) mod programs;
 mod reported;
 mod requests;
 mod services;
 mod symptom;
+mod transit;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,6 +106,8 @@ impl Diagnosis {
         symptoms.extend(reported::symptoms(state));
         symptoms.extend(certificates::symptoms(state));
         symptoms.extend(links::symptoms(state));
+        symptoms.extend(transit::symptoms(state));
+        symptoms.extend(programs::symptoms(state));
         symptoms.extend(services::unhealthy_endpoints(state));
         symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());
         symptoms.extend(policies::symptoms(state));
@@ -109,9 +115,14 @@ impl Diagnosis {
         self.problems = without_explained_failures(self.lasting(symptoms, state.now_ms));
         // A notice must not take the place of a warning.
         self.problems.sort_by_key(|problem| (!problem.kind.breaks_promise(), problem.level < Level::Warning));
+        // Every mesh of two clusters has a single voter. People need to read that only once the voter is missing.
+        let has_quorum = self.problems.iter().all(|problem| problem.kind != ProblemKind::NoQuorum);
+        let is_latent = |problem: &mut Problem| has_quorum && problem.kind == ProblemKind::SingleVoter;
+        let latent: Vec<_> = self.problems.extract_if(.., is_latent).collect();
         self.omitted = self.problems.len().saturating_sub(MAX_PROBLEMS);
-        self.problems.truncate(MAX_COUNTED);
+        self.problems.truncate(MAX_COUNTED - latent.len());
         self.unlisted = self.problems.split_off(self.problems.len().min(MAX_PROBLEMS));
+        self.unlisted.extend(latent);
     }
 
     fn examine_requests(&mut self, state: &State, is_new_step: bool) {

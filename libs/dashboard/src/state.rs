@@ -11,7 +11,7 @@ use crate::{
     budgets::Budgets,
     decline_finding::Finding,
     rates::Rates,
-    summary::{Catalog, CatalogReader, Entry, Incident, Peer, Place, Summary},
+    summary::{Catalog, CatalogReader, Entry, Incident, Inventory, Part, Peer, Place, Summary},
 };
 
 /// A cluster does not report once its summary is this old. One is sent at least every 5 s.
@@ -69,6 +69,7 @@ pub struct RunningOperation {
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     pub(crate) summary: Summary,
+    pub(crate) inventory: Part<Inventory>,
     pub(crate) at_ms: u64,
     pub(crate) reader: CatalogReader,
     /// The positions of the entries in the catalog whose routes are not normal.
@@ -139,10 +140,24 @@ impl State {
         self.last_summary(&self.local)?.status.peers.get(cluster)
     }
 
+    pub(crate) fn is_offline(&self, cluster: &ClusterName) -> bool {
+        self.peer(cluster).is_some_and(Peer::is_offline)
+    }
+
+    /// Returns the machines that are off or asleep, and that no cluster depends on.
+    pub(crate) fn offline(&self) -> Vec<&str> {
+        self.names().filter(|name| self.is_offline(name)).map(ClusterName::as_str).collect()
+    }
+
+    /// Returns the last inventory of each cluster.
+    pub(crate) fn inventories(&self) -> impl Iterator<Item = (&ClusterName, &Inventory)> {
+        self.names().filter_map(|name| Some((name, &*self.received.get(name)?.inventory)))
+    }
+
     /// Returns the summary of a cluster that reports.
     pub(crate) fn current(&self, cluster: &ClusterName) -> Option<&Summary> {
         let received = self.received.get(cluster)?;
-        let is_gone = self.peer(cluster).is_some_and(|peer| peer.health == Health::Down);
+        let is_gone = self.peer(cluster).is_some_and(|peer| peer.health == Health::Down || peer.is_offline());
         (!is_gone && self.now_ms.abs_diff(received.at_ms) < MAX_AGE_MS).then_some(&received.summary)
     }
 

@@ -10,6 +10,7 @@ mod connections;
 mod declines;
 mod encoded_catalog;
 mod incident;
+mod inventory;
 mod part;
 mod reported;
 mod review;
@@ -24,6 +25,7 @@ pub use self::{
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     connections::OpenConnections,
     declines::Declines,
+    inventory::Inventory,
     part::{Content, InvalidSummary, OTHER, Part},
     reported::ReportedProblem,
     review::Review,
@@ -63,7 +65,7 @@ pub struct Summary {
     pub transfers: Part<Transfers>,
 }
 
-/// The encoded parts. Later releases may add more.
+/// The encoded parts. The [`Inventory`] has the tag 3, and later releases may add more.
 #[derive(Message)]
 struct Envelope {
     #[prost(bytes, repeated, tag = "1")]
@@ -83,6 +85,17 @@ impl Summary {
         let lasting = [catalog.bytes(), config.bytes(), trust.bytes()].map(<[u8]>::to_vec).into();
         let mut bytes = Envelope { parts: changing, transfers: transfers.bytes().to_vec() }.encode_to_vec();
         bytes.extend(Envelope { parts: lasting, transfers: vec![] }.encode_to_vec());
+        bytes
+    }
+
+    /// Encodes it with an inventory, which is left out if all other parts are near their limits.
+    #[must_use]
+    pub fn encode_with(&self, inventory: &Part<Inventory>) -> Vec<u8> {
+        let mut bytes = self.encode();
+        let annex = inventory.annex();
+        if bytes.len() + annex.len() <= MAX_SIZE {
+            bytes.extend(annex);
+        }
         bytes
     }
 

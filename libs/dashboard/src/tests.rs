@@ -3,6 +3,7 @@
 mod applications;
 mod costs;
 mod incidents;
+mod machines;
 mod problems;
 pub(crate) mod sample;
 mod stories;

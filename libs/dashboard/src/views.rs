@@ -6,6 +6,7 @@ pub(crate) mod clusters;
 pub(crate) mod costs;
 pub(crate) mod graph;
 pub(crate) mod policies;
+pub(crate) mod programs;
 pub(crate) mod services;
 pub(crate) mod simulation;
 pub(crate) mod situation;

@@ -29,6 +29,9 @@ pub struct Mesh {
     pub totals: Totals,
     /// All clusters, west to east as far as the names of their regions tell.
     pub clusters: Vec<Cluster>,
+    /// The machines among them that are off or asleep, and that no other cluster depends on. Their health is `unknown`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<String>,
     /// The links, once for each direction.
     pub links: Vec<Link>,
     /// Requests by the cluster of the client and of the server. Pairs without any are left out.
@@ -115,6 +118,8 @@ pub enum ProblemKind {
     Degraded,
     /// No tunnel to a cluster answers.
     NoPath,
+    /// Clients need a service of another cluster, but neither cluster has an address, and none gives them transit.
+    NeedsTransit,
     /// A control plane has been silent for so long that the certificates of its cluster run out.
     CertificatesExpiring,
     /// Clients or servers do not read their streams.
@@ -155,6 +160,8 @@ pub enum ProblemKind {
     ResidencyBroken,
     /// A policy that protects something is invalid, so it does not apply as written.
     PolicyRejected,
+    /// A program keeps crashing, or a job has failed.
+    ProgramFailing,
     /// An application has stopped answering, or its answers come after their callers have given up.
     Hanging,
     /// More requests wait for an application than it works on, so its sidecars decline some.

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use super::Dashboard;
 use crate::{
     api::{
-        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Objective, Prices, Rollout, Scenario,
-        Service, ServiceDetail, Simulation, Totals, Trust,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Objective, Prices, Program, Rollout,
+        Scenario, Service, ServiceDetail, ServicePage, Simulation, Totals, Trust,
         overview::{Mesh, Problem},
     },
     error::Error,
     series::Series,
     summary::{self, Part},
     views::{
-        activities::activities, attention::attention, clusters, costs::costs, graph, policies::policies, services,
-        simulation, situation::situation, trust::trust,
+        activities::activities, attention::attention, clusters, costs::costs, graph, policies::policies, programs,
+        services, simulation, situation::situation, trust::trust,
     },
     words::clip,
 };
@@ -37,6 +37,7 @@ impl Dashboard {
             quorum: state.membership.federation.as_ref().is_some_and(|federation| federation.quorum.reached),
             totals: Totals { signals: state.rates.total.rate.signals(), series: series.unwrap_or(totals).totals() },
             clusters: clusters::clusters(state, assessment, self.services()),
+            offline: state.offline().into_iter().map(str::to_owned).collect(),
             links: clusters::links(state),
             traffic: clusters::traffic(state),
             activities,
@@ -44,7 +45,7 @@ impl Dashboard {
         }
     }
 
-    /// Returns the problems, also those for which [`Dashboard::overview`] has no room. There are at most 500.
+    /// Returns the problems, also those that [`Dashboard::overview`] leaves out. There are at most 500.
     pub fn problems(&self) -> impl Iterator<Item = &Problem> {
         self.diagnosis.problems.iter().chain(&self.diagnosis.unlisted)
     }
@@ -75,6 +76,23 @@ impl Dashboard {
             calls: graph::edges(&self.state, Some(name)),
             service,
         })
+    }
+
+    /// Returns [`Dashboard::service_detail`] with the addresses and the programs of the service.
+    ///
+    /// # Errors
+    /// As [`Dashboard::service`].
+    pub fn service_page(&self, name: &str, series: &Series) -> Result<ServicePage, Error> {
+        Ok(ServicePage {
+            detail: self.service_detail(name, series)?,
+            addresses: programs::addresses(&self.state, name),
+            programs: programs::programs(&self.state, Some(name)),
+        })
+    }
+
+    /// Returns the programs of all clusters, those that fail first.
+    pub fn programs(&self) -> Vec<Program> {
+        programs::programs(&self.state, None)
     }
 
     /// Returns the objectives by service.

@@ -16,7 +16,8 @@ const NOTABLE_SILENCE: u64 = 5;
 
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let mut symptoms = vec![];
-    for name in state.names() {
+    // A machine renews its certificates when it wakes up.
+    for name in state.names().filter(|name| !state.is_offline(name)) {
         let Some(received) = state.received.get(name) else { continue };
         let domain = &received.summary.trust.domain;
         symptoms.extend(authority(name.as_str(), domain, state.now_ms));

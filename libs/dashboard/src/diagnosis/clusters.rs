@@ -78,7 +78,9 @@ fn degraded(cluster: &str, text: String) -> Symptom {
 
 /// Other clusters learn a new address from the federation. That fails only if the cluster has lost all of them.
 fn changed_address(member: &Member, status: &Status) -> Option<Symptom> {
-    let is_alone = !status.peers.is_empty() && status.peers.values().all(Peer::has_no_path);
+    // The machines that dial the former address look offline.
+    let is_lost = |peer: &Peer| peer.has_no_path() || peer.is_offline();
+    let is_alone = !status.peers.is_empty() && status.peers.values().all(is_lost);
     let address = member.gateways.first().filter(|_| is_alone && !status.former_addresses.is_empty())?;
     let address = address.trim_end_matches("/udp").trim_end_matches("/tcp");
     let name = member.name.as_str();

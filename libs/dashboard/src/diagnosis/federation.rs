@@ -17,11 +17,15 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let Some(federation) = federation else { return vec![] };
     let members = federation.members.iter().filter_map(|member| not_replicating(state, federation, member));
     let quorum = (!federation.quorum.reached).then(|| {
-        let text = format!(
-            "the federation has no quorum: {} reaches fewer than {} of its {} voters, or they have no leader",
-            state.local, federation.quorum.needed, federation.quorum.voters
-        );
-        Symptom::new(ProblemKind::NoQuorum, text)
+        let local = &state.local;
+        let cause = match federation.quorum.voters {
+            1 => format!("{local} gets no answer from the only voter"),
+            voters => format!(
+                "{} of its {voters} voters must agree on a leader, and {local} hears from no leader",
+                federation.quorum.needed
+            ),
+        };
+        Symptom::new(ProblemKind::NoQuorum, format!("the federation has no quorum: {cause}"))
     });
     let failures = members.chain(quorum).map(|symptom| symptom.remedy(REMEDY).after_ms(RECOVERY_MS));
     failures.chain(single_voter(federation)).collect()

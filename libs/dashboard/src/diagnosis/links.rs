@@ -2,7 +2,7 @@
 
 use isthmus_mesh::name::ClusterName;
 
-use super::symptom::Symptom;
+use super::{symptom::Symptom, transit};
 use crate::{
     api::{Health, LinkFinding, LinkState, overview::ProblemKind},
     state::State,
@@ -24,9 +24,11 @@ const AFTERMATH_MS: u64 = 10_000;
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let mut symptoms = vec![];
     for (from, summary) in state.reporting() {
-        for (to, peer) in &summary.status.peers {
+        // Observers of earlier releases report an offline machine as down.
+        for (to, peer) in summary.status.peers.iter().filter(|(to, _)| !state.is_offline(to)) {
             let findings = peer.link.findings.iter().filter_map(|finding| of_finding(state, from, to, finding));
-            let all = missing_path(to, peer).into_iter().chain(findings).chain(packet_loss(state, to, peer));
+            let all =
+                missing_path(state, from, to, peer).into_iter().chain(findings).chain(packet_loss(state, to, peer));
             let all = all.filter(|_| state.names().any(|name| name == to));
             symptoms.extend(all.map(|symptom| symptom.cluster(to.as_str()).seen_from(from.as_str())));
         }
@@ -63,7 +65,11 @@ fn kind_of(finding: &LinkFinding) -> ProblemKind {
     }
 }
 
-fn missing_path(to: &ClusterName, peer: &Peer) -> Option<Symptom> {
+fn has_address(state: &State, cluster: &ClusterName) -> bool {
+    state.membership.members.iter().any(|member| member.name == *cluster && !member.gateways.is_empty())
+}
+
+fn missing_path(state: &State, from: &ClusterName, to: &ClusterName, peer: &Peer) -> Option<Symptom> {
     if !peer.has_no_path() {
         return None;
     }
@@ -75,6 +81,13 @@ fn missing_path(to: &ClusterName, peer: &Peer) -> Option<Symptom> {
         symptom(ProblemKind::Reinstalled, text).remedy(format!(
             "create a token with `isthmus token create --cluster {to}`, and run `isthmus join` in {to}"
         ))
+    } else if !has_address(state, to) {
+        let remedy = if peer.health == Health::Unreachable && !has_address(state, from) {
+            format!("neither cluster has an open port, so they need transit: {}", transit::remedy(state, [from, to]))
+        } else {
+            format!("{to} has no open port, so check that it is up and can dial the other clusters")
+        };
+        symptom(ProblemKind::NoPath, format!("{to}: {}", peer.why)).remedy(remedy)
     } else {
         symptom(ProblemKind::NoPath, format!("{to}: {}", peer.why)).remedy(format!(
             "check its gateways and the network to them; if their address has changed, run `isthmus cluster address {to} \
@@ -85,12 +98,9 @@ fn missing_path(to: &ClusterName, peer: &Peer) -> Option<Symptom> {
 
 fn of_finding(state: &State, from: &ClusterName, to: &ClusterName, finding: &LinkFinding) -> Option<Symptom> {
     let kind = kind_of(finding);
-    let has_address = |name: &ClusterName| {
-        state.membership.members.iter().any(|member| member.name == *name && !member.gateways.is_empty())
-    };
     let remedy = match kind {
         // Transit is the intended way between two clusters that only dial out.
-        ProblemKind::Transit if !has_address(from) && !has_address(to) => return None,
+        ProblemKind::Transit if !has_address(state, from) && !has_address(state, to) => return None,
         // Without its own member a cluster hears nobody through the federation, which is a problem of its own.
         ProblemKind::NotReplicating if *from == state.local && state.membership.federation.is_none() => return None,
         ProblemKind::NotReplicating | ProblemKind::TcpBlocked => {

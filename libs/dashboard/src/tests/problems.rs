@@ -303,13 +303,16 @@ fn exports_with_different_ports_are_named() {
 }
 
 #[test]
-fn a_single_voter_is_listed_and_the_mesh_stays_healthy() {
+fn a_single_voter_is_counted_and_is_listed_only_without_a_quorum() {
     for (clusters, expected) in [(1, vec![]), (2, vec![ProblemKind::SingleVoter])] {
         let mut sample = Sample::new(clusters, 3);
         federation(&mut sample).quorum.voters = 1;
         federation(&mut sample).members[WEST].role = MemberRole::Leader;
         let situation = run(&mut sample, 15, unchanged);
-        assert_eq!((situation.level, kinds(&situation)), (Level::Ok, expected));
+        assert_eq!((situation.level, kinds(&situation)), (Level::Ok, vec![]));
+        assert_eq!(Vec::from_iter(sample.dashboard.problems().map(|problem| problem.kind)), expected);
+        federation(&mut sample).quorum.reached = false;
+        assert_eq!(kinds(&run(&mut sample, 15, unchanged))[1..], expected);
     }
 }
 

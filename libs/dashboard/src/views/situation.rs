@@ -8,7 +8,7 @@ use crate::{
         overview::{Problem, ProblemKind, Situation},
     },
     assessment::{Assessment, Trouble},
-    diagnosis::Diagnosis,
+    diagnosis::{Diagnosis, programs},
     state::State,
     summary::RouteState,
     words::{list, percent, subject},
@@ -24,10 +24,11 @@ pub(crate) fn situation(
     let (level, headline) = changed_address(problems)
         .or_else(|| expired_authority(problems))
         .or_else(|| outage(state, assessment))
+        .or_else(|| programs::headline(state))
         .or_else(|| service_trouble(assessment, diagnosis))
         .or_else(|| first_problem(problems, Level::Warning))
         .map(|headline| (Level::Warning, headline))
-        .or_else(|| Some((Level::Notice, transition(assessment, activities)?)))
+        .or_else(|| Some((Level::Notice, transition(state, assessment, activities)?)))
         .or_else(|| Some((Level::Notice, first_problem(problems, Level::Notice)?)))
         .unwrap_or_else(|| (Level::Ok, without_problems(state, assessment, diagnosis)));
     let broken = problems.first().filter(|problem| problem.kind.breaks_promise());
@@ -50,9 +51,17 @@ pub(crate) fn situation(
             _ if problems.iter().any(|problem| problem.kind == ProblemKind::RequestsFail) => {
                 "Requests have failed in the last seconds.".into()
             }
+            // The next request may well fail.
+            _ if problems
+                .iter()
+                .any(|one| matches!(one.kind, ProblemKind::NeedsTransit | ProblemKind::PolicyRejected)) =>
+            {
+                "No request has failed in the last seconds.".into()
+            }
             _ => "No service is failing.".into(),
         });
     }
+    sentences.extend(sentence(&state.offline(), IS, "offline, which affects no other cluster"));
     if diagnosis.omitted > 0 {
         sentences.push(format!("{} of {} problems are listed.", problems.len(), problems.len() + diagnosis.omitted));
     }
@@ -64,8 +73,10 @@ pub(crate) fn situation(
 /// Failures that are too few to degrade a service raise no alarm, and denials may be intended. But the mesh is not called
 /// healthy with either.
 fn without_problems(state: &State, assessment: &Assessment, diagnosis: &Diagnosis) -> String {
-    let clusters = match assessment.clusters.len() {
+    let offline = state.offline().len();
+    let clusters = match assessment.clusters.len().saturating_sub(offline) {
         0 | 1 => format!("{} is", state.local),
+        online if offline > 0 => format!("{online} clusters are"),
         2 => "Both clusters are".into(),
         clusters => format!("All {clusters} clusters are"),
     };
@@ -215,7 +226,7 @@ fn cause(assessment: &Assessment, diagnosis: &Diagnosis, matches: impl Fn(&str) 
     })
 }
 
-fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String> {
+fn transition(state: &State, assessment: &Assessment, activities: &[Activity]) -> Option<String> {
     let with_health = |health| assessment.clusters_where(|verdict| verdict.health == health);
     let operation =
         |pins: bool| activities.iter().filter(|one| (one.kind == ActivityKind::Pin) == pins).find_map(operation);
@@ -226,10 +237,13 @@ fn transition(assessment: &Assessment, activities: &[Activity]) -> Option<String
             .filter(|one| one.route == RouteState::Returning)
             .filter_map(|one| one.cluster.as_deref()),
     );
+    let offline = state.offline();
+    let mut unseen = with_health(Health::Unknown);
+    unseen.retain(|name| !offline.contains(name));
     operation(false)
         .or_else(|| sentence(&with_health(Health::Recovering), IS, "recovering"))
         .or_else(|| (!returning.is_empty()).then(|| format!("Traffic is returning to {returning}.")))
-        .or_else(|| sentence(&with_health(Health::Unknown), HAS, "not been seen yet"))
+        .or_else(|| sentence(&unseen, HAS, "not been seen yet"))
         .or_else(|| operation(true))
 }
 
@@ -260,7 +274,7 @@ fn consequences(state: &State, assessment: &Assessment) -> Vec<String> {
     let harmed = assessment.services.values().filter(|trouble| trouble.state <= ServiceState::Degraded);
     let failed: f64 = harmed.map(|trouble| trouble.failed_rps).sum();
     let silent = assessment.clusters.iter().filter(|(name, verdict)| !verdict.is_lost && state.current(name).is_none());
-    let silent: Vec<_> = silent.map(|(name, _)| name.as_str()).collect();
+    let silent: Vec<_> = silent.filter(|(name, _)| !state.is_offline(name)).map(|(name, _)| name.as_str()).collect();
     let lacks_quorum = state.membership.federation.as_ref().is_some_and(|federation| !federation.quorum.reached);
     let staying = state.disturbed_routes().filter(|route| route.entry.state() == RouteState::Staying);
     let single_active: Vec<_> =

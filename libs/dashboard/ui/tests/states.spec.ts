@@ -33,6 +33,22 @@ test("a button without its permission says what is missing", async ({ page }) =>
   await expect(button(page, "Drain…")).toHaveAccessibleDescription(drain.missing);
 });
 
+test("programs are listed with their state and the address to call", async ({ page }) => {
+  const address = "ratings.bookinfo.svc.clusterset.local:9080";
+  const program = { cluster: "us-east", service: null, addresses: [], failure: null };
+  await editAnswer(page, "programs", () => [
+    { ...program, name: "worker", state: "crashing", failure: `exit status: 1: <b>${"x".repeat(200)}` },
+    { ...program, name: "ratings", state: "running", service: "bookinfo/ratings", addresses: [address] },
+  ]);
+  await page.goto("/#/services");
+  const programs = page.getByRole("table", { name: "Programs" });
+  await expect(programs).toContainText(/Crashing.*exit status: 1: <b>x/);
+  await expect(programs).toContainText(address);
+  await expectAccessible(page);
+  await programs.getByRole("link", { name: "ratings" }).click();
+  await expect(page.getByText("Call it at")).toContainText(address);
+});
+
 test("an empty mesh shows the first steps", async ({ page }) => {
   await editAnswer(page, "mesh", (mesh) => ({ ...mesh, clusters: mesh.clusters.slice(0, 1), links: [], traffic: [] }));
   await editAnswer(page, "services", () => []);

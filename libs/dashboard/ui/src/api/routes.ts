@@ -11,7 +11,8 @@ export type Scenario = Partial<Record<"down" | "drained" | "pinned" | "service",
 const SLOW_MS = 20_000;
 
 export function useApi<
-  Route extends "mesh" | "services" | "graph" | "failover" | "rollouts" | "trust" | "federation" | "config",
+  Route extends
+    "mesh" | "services" | "programs" | "graph" | "failover" | "rollouts" | "trust" | "federation" | "config",
 >(route: Route) {
   return useAnswer<Api[Route]>(route);
 }
@@ -32,6 +33,7 @@ export function useMeshOver(range: Range) {
 }
 
 export const meshProblems = computed(() => answerOf<Api["mesh"]>("mesh").data?.summary.problems ?? []);
+export const offlineClusters = computed(() => answerOf<Api["mesh"]>("mesh").data?.offline ?? []);
 
 /** The time by control's clock, which ages are measured against. The browser's clock may be wrong. */
 export const meshTime = computed(() => answerOf<Api["mesh"]>("mesh").data?.at_ms ?? Date.now());

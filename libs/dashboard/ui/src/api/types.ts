@@ -64,6 +64,7 @@ export type ProblemKind =
   | "noGateway"
   | "degraded"
   | "noPath"
+  | "needsTransit"
   | "certificatesExpiring"
   | "stalledStreams"
   | "flapping"
@@ -84,6 +85,7 @@ export type ProblemKind =
   | "standbyOpen"
   | "residencyBroken"
   | "policyRejected"
+  | "programFailing"
   | "hanging"
   | "overloaded"
   | "errors"
@@ -105,6 +107,10 @@ export type ProblemKind =
  * What an operation does.
  */
 export type OperationKind = "drain" | "evacuate" | "pin" | "drill";
+/**
+ * The state of a program, worst first.
+ */
+export type ProgramState = "failed" | "crashing" | "stopped" | "starting" | "running" | "completed" | "unknown";
 /**
  * How far a revision has come in a cluster.
  */
@@ -133,6 +139,7 @@ export interface Api {
   operation_cancelled: OperationCancelled;
   operation_request: OperationRequest;
   operation_started: OperationStarted;
+  programs: Program[];
   rollouts: Rollout[];
   service: ServiceDetail;
   services: Service[];
@@ -824,6 +831,10 @@ export interface Mesh {
    */
   observer: string;
   /**
+   * The machines among them that are off or asleep, and that no other cluster depends on. Their health is `unknown`.
+   */
+  offline?: string[];
+  /**
    * False if the federation cannot commit changes. Traffic goes on.
    */
   quorum: boolean;
@@ -1312,6 +1323,35 @@ export interface OperationStarted {
   warnings: string[];
 }
 /**
+ * One copy of a program of `isthmus run` or of a mesh file.
+ */
+export interface Program {
+  /**
+   * What its clients call, as `host:port`.
+   */
+  addresses: string[];
+  /**
+   * Its cluster.
+   */
+  cluster: string;
+  /**
+   * How it has last ended, if it is crashing or has failed.
+   */
+  failure: string | null;
+  /**
+   * Its unique name in its cluster.
+   */
+  name: string;
+  /**
+   * The service that it serves, as `namespace/name`; `null` if it has no ports.
+   */
+  service: string | null;
+  /**
+   * Its state.
+   */
+  state: ProgramState & string;
+}
+/**
  * The rollout of a service.
  */
 export interface Rollout {
@@ -1391,9 +1431,13 @@ export interface RolloutWait {
   why: string;
 }
 /**
- * A service with its past, its routes and its calls.
+ * A service with its past, its routes, its calls and its programs.
  */
 export interface ServiceDetail {
+  /**
+   * What its clients call, as `host:port`. It is empty if no summary has the ports.
+   */
+  addresses: string[];
   /**
    * The calls to it and from it.
    */
@@ -1440,6 +1484,10 @@ export interface ServiceDetail {
    * Its FailoverPolicy, as `namespace/name`; `null` for the default.
    */
   policy: string | null;
+  /**
+   * The programs that serve it. Pods are not listed.
+   */
+  programs: Program[];
   /**
    * Where the requests of each cluster go.
    */

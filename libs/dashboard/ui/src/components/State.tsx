@@ -46,6 +46,13 @@ const STATES = {
   "in force": ["check", "ok", "In force"],
   rejected: ["octagon", "bad", "Rejected"],
   waiting: ["triangle", "warn", "Waiting"],
+  offline: ["dot", "unknown", "Offline"],
+  starting: ["up", "work", "Starting"],
+  running: ["check", "ok", "Running"],
+  completed: ["check", "ok", "Completed"],
+  stopped: ["dot", "unknown", "Stopped"],
+  crashing: ["octagon", "bad", "Crashing"],
+  failed: ["octagon", "bad", "Failed"],
 } as const;
 
 export type StateName = keyof typeof STATES;

@@ -28,10 +28,6 @@ export function bySeverity(services: Service[]): Service[] {
   );
 }
 
-/** Planned work shows only where nothing is wrong. */
-export const clusterState = (cluster: Cluster) =>
-  cluster.health === "healthy" && cluster.admin !== "active" ? cluster.admin : cluster.health;
-
 /** These findings do no harm to the requests on a link. */
 const NOTICES = ["noBbr", "gatewayBusy", "gatewayLeaving"];
 

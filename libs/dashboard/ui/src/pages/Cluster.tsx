@@ -9,11 +9,13 @@ import { Fact, Note, NotFound, Panel, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { ClusterLink, ServiceLink } from "../components/Names";
 import { Problems } from "../components/Problems";
+import { SelectedPrograms } from "../components/Programs";
 import { State } from "../components/State";
 import { Table, type Column } from "../components/Table";
 import { Ago, since } from "../components/Time";
-import { DASH, listed, millis, number, percent, rate, throughput } from "../model/format";
-import { bySeverity, clusterState, isSilent, linkState, serviceState } from "../model/mesh";
+import { DASH, listed, millis, number, percent, rate, sentence, throughput } from "../model/format";
+import { bySeverity, isSilent, linkState, serviceState } from "../model/mesh";
+import { clusterState } from "../state/clusters";
 import { href } from "../state/route";
 
 const OBSERVATIONS: Column<Observation>[] = [
@@ -54,7 +56,7 @@ function Header({ cluster }: { cluster: Cluster }) {
       }
     >
       <p>
-        For {since(cluster.since_ms)}: {cluster.why}.{" "}
+        {sentence(cluster.why)} It has been so for {since(cluster.since_ms)}.{" "}
         {isSilent(cluster) &&
           (reported_ms === null ? (
             "It has not reported."
@@ -198,6 +200,7 @@ export function ClusterPage({ mesh, name }: { mesh: Mesh; name: string }) {
           <Panel title="Services">
             <Services name={name} />
           </Panel>
+          <SelectedPrograms select={(all) => all.filter((program) => program.cluster === name)} without="Cluster" />
         </div>
       </div>
     </>

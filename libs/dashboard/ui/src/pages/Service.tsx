@@ -3,21 +3,21 @@ import { useRef } from "preact/hooks";
 import { Activities } from "../actions/Activities";
 import { OperationButton } from "../actions/StartOperation";
 import { useEvents, useService } from "../api/routes";
-import type { Edge, Mesh, ServiceDetail } from "../api/types";
+import type { Mesh, ServiceDetail } from "../api/types";
 import { Events } from "../components/Events";
 import { NotFound, Panel, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
-import { ServiceLink, ServiceName } from "../components/Names";
+import { ServiceName } from "../components/Names";
 import { Problems } from "../components/Problems";
-import { FAILED, latency, REQUESTS } from "../components/Signals";
+import { Addresses, Programs } from "../components/Programs";
 import { State } from "../components/State";
-import { Table } from "../components/Table";
 import { amount, listed, percent, sentence } from "../model/format";
 import { clusterColour, inClusterOrder, serviceState } from "../model/mesh";
 import { ratio, sum } from "../model/numbers";
 import { chosenRange, failuresPlot, History, latencyPlot, Plots } from "../plot/History";
 import type { PlotSpec } from "../plot/spec";
 import { href } from "../state/route";
+import { Calls } from "./service/Calls";
 import { Objectives } from "./service/Objectives";
 import { Routes } from "./service/Routes";
 
@@ -67,6 +67,11 @@ function Header({ service }: { service: ServiceDetail }) {
         )}{" "}
         {exported}
       </p>
+      {service.addresses.length > 0 && (
+        <p>
+          Call it at <Addresses addresses={service.addresses} />
+        </p>
+      )}
       <p class="buttons">
         <a class="button" href={href("graph", { service: name })}>
           Show in the graph
@@ -86,36 +91,6 @@ function Header({ service }: { service: ServiceDetail }) {
         )}
       </p>
     </Title>
-  );
-}
-
-function Calls({ service }: { service: ServiceDetail }) {
-  // A client may be a workload without a service. The graph has both.
-  const peer = (edge: Edge) =>
-    edge.to === service.service ? (
-      <>
-        <small class="direction">from</small>{" "}
-        <a class="service" href={href("graph", { service: edge.from })}>
-          <ServiceName name={edge.from} />
-        </a>
-        <small>in {listed(Object.keys(edge.clients), 2)}</small>
-      </>
-    ) : (
-      <>
-        <small class="direction">to</small> <ServiceLink name={edge.to} />
-      </>
-    );
-  return (
-    <Panel title="Calls">
-      <Table<Edge>
-        label="Calls"
-        columns={[{ title: "Service", cell: peer }, REQUESTS, FAILED, latency("p99")]}
-        rows={service.calls}
-        rowKey={(edge) => `${edge.from} ${edge.to}`}
-        empty="No calls in the last seconds."
-        limit={12}
-      />
-    </Panel>
   );
 }
 
@@ -146,6 +121,7 @@ function Details({ mesh, service }: { mesh: Mesh; service: ServiceDetail }) {
               <Activities activities={activities} mesh={mesh} />
             </Panel>
           )}
+          <Programs programs={service.programs} without="Address" />
           <Objectives objectives={service.objectives} />
           <Routes mesh={mesh} service={service} />
           <Calls service={service} />

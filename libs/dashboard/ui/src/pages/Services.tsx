@@ -1,9 +1,10 @@
 // All services, the affected ones first.
 import { useApi } from "../api/routes";
-import type { Mesh, Service } from "../api/types";
+import type { Mesh, Program, Service } from "../api/types";
 import { Filter, filterText, Note, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { ServiceLink } from "../components/Names";
+import { SelectedPrograms } from "../components/Programs";
 import { FAILED, latency, REQUESTS } from "../components/Signals";
 import { State, wordOf } from "../components/State";
 import { Table, type Column } from "../components/Table";
@@ -90,6 +91,8 @@ function summary(services: Service[]): string {
   return `${affected || "None"} of ${plural(services.length, "service")} ${affected > 1 ? "are" : "is"} affected.`;
 }
 
+const programText = (program: Program) => [program.name, program.service, program.state, program.cluster].join(" ");
+
 export function ServicesPage({ mesh }: { mesh: Mesh }) {
   const text = (row: Service) => [row.service, wordOf(serviceState(row)), ...Object.keys(row.clusters)].join(" ");
   return (
@@ -114,6 +117,7 @@ export function ServicesPage({ mesh }: { mesh: Mesh }) {
             />
             <Note>Requests of the last seconds, as their clients saw them.</Note>
           </div>
+          <SelectedPrograms select={(all) => matching(all, filterText(), programText)} />
         </>
       )}
     </Loaded>

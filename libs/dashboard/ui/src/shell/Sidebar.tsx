@@ -7,7 +7,7 @@ import type { Cluster, Mesh } from "../api/types";
 import { clusterHref } from "../components/Names";
 import { Sign } from "../components/State";
 import { duration, percent, rate } from "../model/format";
-import { clusterState } from "../model/mesh";
+import { clusterState } from "../state/clusters";
 import { ratio } from "../model/numbers";
 import { nextTheme, theme } from "../state/preferences";
 import { href, route } from "../state/route";

@@ -7,7 +7,8 @@ import { Ago, since } from "../../components/Time";
 import type { ClusterGroup } from "../../model/columns";
 import { listed, percent, rate } from "../../model/format";
 import { groupBy } from "../../model/groups";
-import { clusterState, isSilent } from "../../model/mesh";
+import { isSilent } from "../../model/mesh";
+import { clusterState } from "../../state/clusters";
 import { HIGH_LOAD, ratio, sum } from "../../model/numbers";
 import { hrefWith } from "../../state/route";
 
