@@ -47,7 +47,7 @@ use super::{
     mesh_status::{self, MeshStatus},
     node_agent::report::Report,
     prerequisites::{self, Prerequisites},
-    problems,
+    problems, udp_buffers,
 };
 
 /// Time for a cluster that has just joined to connect to the others.
@@ -101,6 +101,8 @@ pub struct InstalledMesh {
     pub system: SystemObjects,
     /// How other clusters reach the gateways.
     pub exposure: Exposure,
+    /// The smallest buffer of the gateways' UDP sockets.
+    pub udp_buffer_bytes: Option<u64>,
     /// The cluster's DNS, and its imports.
     pub clusterset: Clusterset,
     /// The ConfigMaps `isthmus-roots` of all namespaces.
@@ -333,6 +335,7 @@ async fn collect_installed(
             .collect(),
         pods,
         exposure: collect_exposure(collector, prerequisites, &status).await,
+        udp_buffer_bytes: smallest_udp_buffer(target, &system).await,
         clusterset: clusterset::collect(collector, prerequisites, &config_map).await,
         status,
         config_map,
@@ -340,6 +343,17 @@ async fn collect_installed(
         webhooks,
         ..InstalledMesh::default()
     }
+}
+
+async fn smallest_udp_buffer(target: &MeshTarget, system: &SystemObjects) -> Option<u64> {
+    let running = system.pods.iter().filter(|pod| text_at(pod, "/status/phase") == "Running");
+    let mut sizes = vec![];
+    for pod in running.filter(|pod| text_at(pod, "/metadata/name").starts_with("isthmus-gateway")) {
+        if let Ok(address) = target.pod_admin_address(pod).await {
+            sizes.extend(udp_buffers::smallest(address).await);
+        }
+    }
+    sizes.into_iter().min()
 }
 
 /// Collects the gateways' load balancers with their Events, and tries the advertised TCP addresses.

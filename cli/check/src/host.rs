@@ -1,6 +1,9 @@
 //! Checks a machine that is a cluster: its processes, its place in the mesh, its configuration, and the workloads of
 //! `isthmus expose` and `forward`.
 
+mod advertised;
+mod disk;
+
 use std::{
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
@@ -15,7 +18,7 @@ use isthmus_client::admin;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
     mesh::{control_admin_address, federation_admin_address},
-    plan::{ClusterPlan, Plan, workload_spec::AddedWorkload},
+    plan::{ClusterPlan, Plan, process::Role, workload_spec::AddedWorkload},
     state::StateDir,
     status::{ProcessStatus, Status},
 };
@@ -27,7 +30,7 @@ use crate::{
     certificates, clock,
     finding::{Finding, shorten},
     mesh_status::{self, MeshStatus},
-    problems,
+    problems, udp_buffers,
 };
 
 /// A cluster that has just started has met the others within this time.
@@ -35,6 +38,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
+    let mut findings = cluster_findings(state).await?;
+    if let Some(full) = disk::finding(state.path()) {
+        // Control may have found the same.
+        findings.retain(|finding| finding.subject != full.subject || finding.severity != full.severity);
+        findings.insert(0, full);
+    }
+    Ok(findings)
+}
+
+async fn cluster_findings(state: &StateDir) -> Result<Vec<Finding>> {
     let plan = state.host_plan()?;
     let (cluster, _) = plan.host_cluster()?;
     if !state.is_running() {
@@ -49,6 +62,7 @@ pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
     if findings.is_empty() {
         findings.push(Finding::ok("Processes", "all are ready, and renew their certificates in time"));
     }
+    findings.extend(gateway_findings(state, &plan).await);
     let control = control_admin_address(cluster);
     let mesh = settled_status(cluster).await;
     findings.extend(mesh_status::findings(&mesh, &Default::default()));
@@ -63,6 +77,19 @@ pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
         findings.extend(workload_findings(&plan, &workload).await);
     }
     Ok(findings)
+}
+
+async fn gateway_findings(state: &StateDir, plan: &Plan) -> Vec<Finding> {
+    let Some(gateway) = plan.processes().into_iter().find(|process| process.role == Role::Gateway) else {
+        return vec![];
+    };
+    let buffer = udp_buffers::smallest(SocketAddr::new(gateway.address, ports::ADMIN)).await;
+    let mut findings = Vec::from_iter(buffer.and_then(udp_buffers::finding));
+    if let Some(public) = plan.host.as_ref().and_then(|host| host.advertise.as_ref()) {
+        let config = state.process_config(&gateway.cluster, &gateway.name);
+        findings.extend(advertised::finding(&public.to_string(), &config).await);
+    }
+    findings
 }
 
 async fn settled_status(cluster: &ClusterPlan) -> MeshStatus {
@@ -107,12 +134,13 @@ async fn workload_findings(plan: &Plan, workload: &AddedWorkload) -> Vec<Finding
         Some(true) => Some(Finding::ok(&subject, "its server is healthy")),
         Some(false) => Some(
             Finding::error(&subject, "its server fails the health check")
-                .remedy("start the server at the address that `isthmus expose` lists"),
+                .remedy("run `isthmus expose`, which lists the server and says why it fails"),
         ),
         None => None,
     });
     let address = workload.spec.sidecar.get("application").and_then(|address| address.as_str()?.parse::<IpAddr>().ok());
-    if workload.spec.export && address.is_some_and(|address| address.is_loopback()) {
+    let is_localhost = workload.spec.sidecar.get("application_host").is_some_and(|host| host == "localhost");
+    if workload.spec.export && (is_localhost || address.is_some_and(|address| address.is_loopback())) {
         findings.push(
             Finding::note(&subject, "its server sees the callers of all clusters at a loopback address")
                 .remedy("if the server trusts loopback, expose it with --address and another address of this machine"),

@@ -19,6 +19,7 @@
 //! | `components` | the mesh's own workloads and their release |
 //! | `clusterset` | `clusterset.local` in the cluster's DNS, and UDP ports that need the cluster proxy |
 //! | `exposure` | the gateways' load balancers and advertised addresses |
+//! | `udp_buffers` | gateways whose kernel caps their buffers |
 //! | `zones` | zones without a gateway, and Services that forward across zones |
 //! | `trust` | root certificates, and whether all namespaces and webhooks have them |
 //! | `coexistence` | the roots of a running Istio, while the mesh trusts them |
@@ -33,7 +34,7 @@
 //! | `problems` | what `isthmus status` finds in the federation, in clocks, in links, and in the certificates of all clusters |
 //! | `ports` | ports that other pods occupy |
 //! | `live` | real pods that try capture, DNS and calls |
-//! | `host` | a machine that is a cluster: its processes, servers and ports |
+//! | `host` | a machine that is a cluster: its disk, address, processes, servers and ports |
 //! | `mesh_status` | federation, remote clusters, proxies and configuration |
 
 pub mod admission;
@@ -66,6 +67,7 @@ mod selector;
 mod sidecar_startup;
 mod test_pod;
 mod trust;
+mod udp_buffers;
 mod zones;
 
 use anyhow::{Result, bail};
@@ -140,6 +142,7 @@ async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Ve
         Some(installed) => {
             findings.extend(components::findings(installed));
             findings.extend(exposure::findings(&installed.exposure, facts.prerequisites.cloud()));
+            findings.extend(installed.udp_buffer_bytes.and_then(udp_buffers::finding));
             let nodes = facts.prerequisites.nodes.as_deref().unwrap_or_default();
             let services = facts.prerequisites.services.as_deref().unwrap_or_default();
             findings.extend(zones::findings(nodes, &installed.pods, services));

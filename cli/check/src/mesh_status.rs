@@ -15,6 +15,9 @@ use serde_json::Value;
 
 use super::finding::Finding;
 
+const TRANSIT_REMEDY: &str = "if the two clusters are to call each other, advertise an address in one, or offer transit in \
+                              a third with `isthmus host start --transit` or the chart value `gateway.transit`";
+
 /// Responses of admin ports. `None` if the component did not answer, which is a finding of its own.
 #[derive(Debug, Default)]
 pub struct MeshStatus {
@@ -33,9 +36,12 @@ pub struct MeshStatus {
 /// Checks the responses. `pods` has the names of the pods that run, as [`super::injection::pod_names`] returns them.
 pub fn findings(status: &MeshStatus, pods: &BTreeSet<String>) -> Vec<Finding> {
     let mut findings = vec![];
-    findings.extend(status.member.iter().flat_map(federation_findings));
-    findings
-        .extend(status.clusters.iter().flat_map(|rows| list_at(rows, "").iter().filter_map(remote_cluster_finding)));
+    let offline = offline_clusters(status);
+    findings.extend(status.member.iter().flat_map(|member| federation_findings(member, &offline)));
+    findings.extend(status.member.iter().filter_map(single_voter_finding));
+    for row in status.clusters.iter().flat_map(|rows| list_at(rows, "")) {
+        findings.extend(expected_absence(status, row).or_else(|| remote_cluster_finding(row)));
+    }
     findings.extend(status.clusters.iter().flat_map(version_findings));
     findings.extend(status.proxies.iter().flat_map(|rows| proxy_findings(rows, pods)));
     findings.extend(status.config.iter().flat_map(config_findings));
@@ -57,6 +63,39 @@ pub fn connecting_clusters(status: &MeshStatus) -> Vec<&str> {
     rows.filter(|row| !is_true(row, "own") && is_connecting(row)).map(|row| text_at(row, "/name")).collect()
 }
 
+fn offline_clusters(status: &MeshStatus) -> Vec<&str> {
+    status.mesh.iter().flat_map(|mesh| list_at(mesh, "/offline")).map(|name| text_at(name, "")).collect()
+}
+
+/// Returns a note if a cluster has no path and needs none. Two clusters that do need transit are a problem of the mesh.
+fn expected_absence(status: &MeshStatus, row: &Value) -> Option<Finding> {
+    let name = text_at(row, "/name");
+    let subject = format!("Cluster {name}");
+    if offline_clusters(status).contains(&name) {
+        return Some(Finding::note(subject, "it is offline, which affects no other cluster"));
+    }
+    let own = list_at(status.clusters.as_ref()?, "").iter().find(|row| is_true(row, "own"))?;
+    let seen = list_at(status.mesh.as_ref()?, "/clusters").iter().find(|cluster| text_at(cluster, "/name") == name)?;
+    let lack_addresses = is_empty_list(own, "gateways") && is_empty_list(row, "gateways");
+    let has_no_path = matches!(text_at(row, "/standing"), "unknown" | "cutOff");
+    (lack_addresses && has_no_path && text_at(seen, "/health") == "healthy").then(|| {
+        Finding::note(subject, "it is up, but neither cluster has an open port, so no tunnel connects them")
+            .remedy(TRANSIT_REMEDY)
+    })
+}
+
+/// Without a quorum, this is a problem of the mesh.
+fn single_voter_finding(member: &Value) -> Option<Finding> {
+    let [voter] = list_at(member, "/voters") else { return None };
+    let members = list_at(member, "/members").iter().filter(|member| !is_true(member, "ejected"));
+    (members.count() > 1 && is_true(member, "quorum")).then(|| {
+        let name = text_at(voter, "");
+        let message =
+            format!("{name} is the only voter: while it is away, traffic goes on, but no cluster can join or leave");
+        Finding::note("Federation", message).remedy("a mesh with three clusters that may vote outlives any one of them")
+    })
+}
+
 fn is_true(value: &Value, key: &str) -> bool {
     value.get(key).and_then(Value::as_bool) == Some(true)
 }
@@ -65,7 +104,7 @@ fn is_empty_list(value: &Value, key: &str) -> bool {
     value.get(key).and_then(Value::as_array).is_some_and(Vec::is_empty)
 }
 
-fn federation_findings(status: &Value) -> Vec<Finding> {
+fn federation_findings(status: &Value, offline: &[&str]) -> Vec<Finding> {
     const SUBJECT: &str = "Federation";
     if !is_true(status, "joined") {
         // The member knows why, and the advice to start a mesh could be wrong.
@@ -105,7 +144,8 @@ fn federation_findings(status: &Value) -> Vec<Finding> {
         member.is_some_and(|member| is_empty_list(member, "addresses"))
     };
     let is_expected = |name: &str| name != local && !(lacks_address(local) && lacks_address(name));
-    let disconnected = members.iter().filter(|name| is_expected(name) && !is_connected(name));
+    let disconnected =
+        members.iter().filter(|name| is_expected(name) && !offline.contains(name) && !is_connected(name));
     let disconnected = disconnected.map(|name| {
         Finding::warning(format!("Member of {name}"), "no connection to this federation member").remedy(format!(
             "check that {name} is up, and that port 15443 TCP of its gateways can be reached from here"
@@ -141,9 +181,7 @@ fn remote_cluster_finding(row: &Value) -> Option<Finding> {
             .remedy("allow UDP on port 15443 between the clusters, so that tunnels use QUIC"),
         "alive" => Finding::ok(subject, path),
         "returning" => Finding::note(subject, format!("{path}: {reason}")),
-        "unknown" if is_empty_list(row, "gateways") => Finding::warning(subject, reason).remedy(
-            "if the two clusters are to call each other, advertise an address in one, or offer transit in a third cluster",
-        ),
+        "unknown" if is_empty_list(row, "gateways") => Finding::warning(subject, reason).remedy(TRANSIT_REMEDY),
         "dead" | "cutOff" if is_empty_list(row, "gateways") => Finding::error(subject, format!("{path}: {reason}"))
             .remedy("it has no address, so check that it is up and can dial this cluster"),
         "dead" | "cutOff" | "unknown" => Finding::error(subject, format!("{path}: {reason}")).remedy(format!(
@@ -339,6 +377,10 @@ mod tests {
         status
     }
 
+    fn federation_findings(status: &Value) -> Vec<Finding> {
+        super::federation_findings(status, &[])
+    }
+
     fn severities(findings: &[Finding]) -> Vec<Severity> {
         findings.iter().map(|finding| finding.severity).collect()
     }
@@ -350,6 +392,21 @@ mod tests {
         assert_eq!(federation_findings(&status).len(), 1);
         let finding = remote_cluster_finding(&json!({ "name": "office", "standing": "unknown", "gateways": [] }));
         assert!(finding.unwrap().remedy.unwrap().contains("transit"));
+    }
+
+    #[test]
+    fn a_missing_path_that_nobody_needs_is_a_note() {
+        let worst = |standing: &str, mesh: Value| {
+            let members = ["east", "west"].map(|name| json!({ "cluster": name, "addresses": [] }));
+            let member = Some(status(json!({ "sessions": [], "members": members })));
+            let west = json!({ "name": "west", "standing": standing, "gateways": [] });
+            let clusters = Some(json!([{ "name": "east", "own": true, "gateways": [] }, west]));
+            let status = MeshStatus { member, clusters, mesh: Some(mesh), ..MeshStatus::default() };
+            severities(&findings(&status, &BTreeSet::new())).into_iter().max().unwrap()
+        };
+        assert_eq!(worst("dead", json!({})), Severity::Error);
+        assert_eq!(worst("dead", json!({ "offline": ["west"] })), Severity::Note);
+        assert_eq!(worst("unknown", json!({ "clusters": [{ "name": "west", "health": "healthy" }] })), Severity::Note);
     }
 
     #[test]

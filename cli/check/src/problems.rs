@@ -9,6 +9,8 @@ use super::{finding::Finding, mesh_status::MeshStatus};
 
 /// The route of control that has the problems.
 pub const ROUTE: &str = "/api/v1/mesh";
+/// The subject of a full disk.
+pub const DISK: &str = "Disk";
 
 /// Returns the problems of the mesh. Only a problem of the checked cluster can be an error. `checks_authority` is true
 /// if another check reports the expiry of the local certificate authority.
@@ -31,7 +33,9 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "authorityExpired" => ("Certificate authority", true),
             "authorityExpiring" => ("Certificate authority", false),
             "certificatesExpiring" => ("Certificates", false),
-            "noBbr" => ("Links", false),
+            "diskFull" => (DISK, true),
+            "programFailing" => ("Programs", true),
+            "noBbr" | "needsTransit" => ("Links", false),
             "wrongClock" => ("Clocks", false),
             "singleVoter" | "diverged" => ("Federation", false),
             "takenOver" | "lostMesh" | "joinFailing" | "copied" => ("Federation", true),
