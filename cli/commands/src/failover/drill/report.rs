@@ -209,6 +209,14 @@ impl Report {
         self.services_with(Proof::NoTraffic).difference(&tested).copied().collect()
     }
 
+    /// Returns the untested services that had no other cluster to move to.
+    pub fn idle_services_without_fallback(&self) -> Vec<&str> {
+        let all = self.importers.iter().flat_map(|importer| &importer.services);
+        let unmoved = all.filter(|service| service.moved_after_seconds.is_none());
+        let unmoved: BTreeSet<_> = unmoved.map(|service| service.service.as_str()).collect();
+        self.untested_services().into_iter().filter(|service| unmoved.contains(service)).collect()
+    }
+
     /// A cluster may answer the first requests and then hang, which only the diagnosis shows.
     fn unanswered_services(&self) -> BTreeSet<&str> {
         let hanging = self.problems.iter().filter(|problem| problem.kind == ProblemKind::Hanging);

@@ -79,6 +79,15 @@ pub fn report(report: &Report) -> String {
     if !untested.is_empty() {
         text.push_str(&format!("! no traffic to prove anything with: {}\n", untested.join(", ")));
     }
+    let stranded = report.idle_services_without_fallback();
+    if !stranded.is_empty() {
+        let cluster = &report.cluster;
+        text.push_str(&format!(
+            "! idle, but did not leave {cluster}: {}; `isthmus failover simulate --down {cluster} --fail-on-loss` checks \
+             idle services too\n",
+            stranded.join(", ")
+        ));
+    }
     text.push_str(&render_problems(&report.problems));
     if report.importers.iter().any(|importer| importer.rate_limited >= 1.0) {
         text.push_str("! rate limits sent some requests to other clusters; DURING is the split before limits\n");
