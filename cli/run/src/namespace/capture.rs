@@ -8,9 +8,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use isthmus_tcp::{
+    netlink,
+    nftables::{self, Chain, Rule},
+};
 use socket2::{Domain, Protocol, Socket, Type};
-
-use super::{netlink, tool};
 
 /// The mark of packets that the relay has made.
 const INJECTED: u32 = 1;
@@ -36,7 +38,10 @@ impl Capture {
         let listeners = capture.listeners.iter().map(TcpListener::local_addr).collect::<io::Result<Vec<_>>>()?;
         // `/proc/net` shows the network of the main thread, which is that of the machine.
         let machine = local_addresses(&fs::read_to_string("/proc/net/fib_trie").unwrap_or_default());
-        tool::run("nft", "nftables", &[rules(&listeners, &machine).as_ref()])?;
+        nftables::install(Chain::prerouting("isthmus", "capture"), rules(&listeners, &machine)).context(
+            "the kernel refuses the rules that capture traffic, which need its modules nf_tables, nft_tproxy, \
+             nft_socket and nft_log",
+        )?;
         // The program may listen on port 80, as in a container. Inside a container this file is read-only.
         let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         Ok(capture)
@@ -100,21 +105,19 @@ fn open_family(loopback: IpAddr) -> io::Result<(TcpListener, Socket)> {
     Ok((listener.into(), raw))
 }
 
-fn rules(listeners: &[SocketAddr], machine: &[Ipv4Addr]) -> String {
-    let mut rules = vec!["tcp flags & (syn | ack) != syn accept".to_owned()];
-    for listener in listeners {
-        let family = if listener.is_ipv4() { "ip" } else { "ip6" };
-        rules.push(format!("meta mark {INJECTED} meta l4proto tcp tproxy {family} to {listener} accept"));
-    }
-    rules.push("meta mark != 0 accept".into());
+fn rules(listeners: &[SocketAddr], machine: &[Ipv4Addr]) -> Vec<Rule> {
+    let rule = Rule::default;
+    let mut rules = vec![rule().tcp_after_syn().accept()];
+    rules.extend(listeners.iter().map(|listener| rule().mark(INJECTED).tcp().tproxy(*listener).accept()));
+    rules.extend([INJECTED, UNCAPTURED].map(|mark| rule().mark(mark).accept()));
     // At the addresses of the machine, a socket of the program comes before that of another process. The rest of
     // 127.0.0.0/8 belongs to the mesh.
-    let own = ["ip daddr 127.0.0.0/16".to_owned(), "ip6 daddr ::1".to_owned()].into_iter();
-    let own = own.chain(machine.iter().map(|address| format!("ip daddr {address}")));
-    rules.extend(own.map(|destination| format!("{destination} socket transparent 0 accept")));
-    rules.push(format!("log group {LOG_GROUP} queue-threshold 1 drop"));
-    let hook = "type filter hook prerouting priority mangle;";
-    format!("table inet isthmus {{\nchain capture {{\n{hook}\n{}\n}}\n}}", rules.join("\n"))
+    let own = |address, prefix_length| rule().destination(address, prefix_length).has_ordinary_socket().accept();
+    rules.push(own(Ipv4Addr::LOCALHOST.into(), 16));
+    rules.push(own(Ipv6Addr::LOCALHOST.into(), 128));
+    rules.extend(machine.iter().map(|address| own(IpAddr::V4(*address), 32)));
+    rules.push(rule().log(LOG_GROUP).discard());
+    rules
 }
 
 /// Returns the addresses of interfaces in the text of `/proc/net/fib_trie`.

@@ -1,46 +1,55 @@
 //! Makes the C library send the program's lookups as DNS queries, which the relay sees. nscd and systemd-resolved would
 //! answer them over Unix sockets, and mDNS claims all names in `.local`.
+//!
+//! It also puts a search domain of the mesh first. Without it, the relay would see the same query for `db` as for
+//! `db.corp.example`.
 
-use std::{
-    fs::{self, Permissions},
-    io::Write,
-    os::unix::fs::PermissionsExt,
-    path::Path,
-};
+use std::{fs, path::Path};
 
-use anyhow::Result;
-
-use super::tool;
+use super::mounts::Replacement;
 
 const NSSWITCH: &str = "/etc/nsswitch.conf";
 const NSCD_SOCKET: &str = "/var/run/nscd/socket";
+const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// A file that has another content for the program.
-pub(super) struct Replacement {
-    path: &'static str,
-    content: String,
+/// Returns the first search domain of a program in a namespace of the mesh.
+pub(crate) fn search_domain(namespace: &str) -> String {
+    format!("{namespace}.svc")
 }
 
-/// Returns what has to be replaced on this machine.
+/// Returns what has to be replaced on this machine, apart from `resolv.conf`.
 pub(super) fn replacements() -> Vec<Replacement> {
     let nsswitch = fs::read_to_string(NSSWITCH).ok().and_then(|text| with_dns_first(&text));
-    let nsswitch = nsswitch.map(|content| Replacement { path: NSSWITCH, content });
-    let nscd = Path::new(NSCD_SOCKET).exists().then(|| Replacement { path: NSCD_SOCKET, content: String::new() });
+    let nsswitch = nsswitch.map(|text| Replacement { path: NSSWITCH.into(), content: text.into() });
+    let nscd = Path::new(NSCD_SOCKET).exists().then(|| Replacement { path: NSCD_SOCKET.into(), content: vec![] });
     nsswitch.into_iter().chain(nscd).collect()
 }
 
-/// Mounts the replacements. The thread must have a mount namespace of its own.
-pub(super) fn mount(replacements: &[Replacement]) -> Result<()> {
-    // The mounts of root would otherwise propagate to the machine.
-    tool::run("mount", "mount", &["-n", "--make-rslave", "/"].map(AsRef::as_ref))?;
-    for Replacement { path, content } in replacements {
-        // The mount keeps the content after the file is deleted.
-        let mut file = tempfile::NamedTempFile::new()?;
-        file.write_all(content.as_bytes())?;
-        file.as_file().set_permissions(Permissions::from_mode(0o644))?;
-        tool::run("mount", "mount", &["-n".as_ref(), "--bind".as_ref(), file.path().as_ref(), path.as_ref()])?;
-    }
-    Ok(())
+/// Returns the program's `resolv.conf`. `None`: the machine has no such file.
+pub(super) fn resolv_conf(namespace: &str) -> Option<Replacement> {
+    let content = fs::read(RESOLV_CONF).ok()?;
+    let hostname = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let text = with_first_domain(&String::from_utf8_lossy(&content), &search_domain(namespace), &hostname);
+    Some(Replacement { path: RESOLV_CONF.into(), content: text.into() })
+}
+
+/// Returns the search domains of [`resolv_conf`], for a program that cannot be given that file.
+pub(crate) fn search_list(namespace: &str) -> Option<String> {
+    String::from_utf8_lossy(&resolv_conf(namespace)?.content).lines().find_map(domains).map(Into::into)
+}
+
+/// The last line `search` or `domain` counts. Without either, resolvers search the domain of the host name.
+fn with_first_domain(text: &str, first: &str, hostname: &str) -> String {
+    let of_hostname = hostname.split_once('.').map(|(_, domain)| domain);
+    let later = text.lines().rev().find_map(domains).or(of_hostname).unwrap_or_default();
+    let search = format!("search {first} {}", later.trim());
+    let others = text.lines().filter(|line| domains(line).is_none());
+    others.chain([search.trim_end(), ""]).collect::<Vec<_>>().join("\n")
+}
+
+fn domains(line: &str) -> Option<&str> {
+    let (keyword, domains) = line.split_once([' ', '\t'])?;
+    ["search", "domain"].contains(&keyword).then_some(domains)
 }
 
 /// Returns `nsswitch.conf` with DNS before the other sources, which still get the names that DNS lacks. `None`: it is so
@@ -61,6 +70,14 @@ fn hosts(line: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_search_domains_of_the_machine_follow_that_of_the_mesh() {
+        let changed = |text, hostname| with_first_domain(text, "shop.svc", hostname);
+        assert_eq!(changed("domain a\nsearch\tb c\nnameserver ::1", "pc.d\n"), "nameserver ::1\nsearch shop.svc b c\n");
+        assert_eq!(changed("# search a\n", "pc.d\n"), "# search a\nsearch shop.svc d\n");
+        assert_eq!(changed("", "pc\n"), "search shop.svc\n");
+    }
 
     #[test]
     fn dns_is_asked_before_sources_that_swallow_local_names() {
