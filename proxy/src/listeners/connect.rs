@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_http::{Body, Request, Response, Rewind};
+use isthmus_http::{Body, Request, Response, Rewind, StatusCode};
 use isthmus_mesh::{
     clusterset_ip,
     mcs::PortProtocol,
@@ -21,7 +21,7 @@ use isthmus_mesh::{
 };
 use tokio::net::TcpStream;
 
-use super::{frontends, serve_client, serve_outbound_http, silent};
+use super::{external, frontends, serve_client, serve_outbound_http, silent};
 use crate::{
     outbound::{
         ClientEntry, block_connect, dns, is_mesh_host, pod, refuse_connect,
@@ -29,7 +29,7 @@ use crate::{
     },
     protocol::{
         body_tunnel::Tunnel,
-        copy::{copy_until_idle, idle_timer},
+        copy::{copy_until_idle, idle_timer, program},
         response::{text_error, unknown_peer},
     },
     routing::route::destination::Called,
@@ -44,9 +44,16 @@ use crate::{
 
 /// Limit for connecting to a destination outside the mesh.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The field in which `isthmus run` names the address outside the mesh that its program has connected to.
+const ORIGINAL_DESTINATION: &str = "x-isthmus-original-destination";
 
 /// Serves a CONNECT request.
 pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, request: Request) -> Response {
+    if worker.shared.config.application_socket.is_some()
+        && let Ok(to) = request.head.headers.text_of(ORIGINAL_DESTINATION).parse()
+    {
+        return serve_captured(worker, &downstream, to, request.body);
+    }
     let target = String::from_utf8_lossy(request.head.target.as_bytes()).into_owned();
     let target = undeclared_port_of_host(&worker, &target).unwrap_or(target);
     let target = pod::authority_of(&worker, &target).await.unwrap_or(target);
@@ -55,6 +62,8 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     let Some(port) = port else {
         return refuse(ResponseFlag::DownstreamProtocolError, "CONNECT needs host:port");
     };
+    let full_host = worker.shared.snapshot.load().complete_short_name(host);
+    let host = full_host.as_deref().unwrap_or(host);
     if let Some(address) = address_of_service(&worker, &target) {
         let address = (address, PortProtocol::Tcp);
         // It is never dialled, because a server of this machine may listen on that port of all addresses.
@@ -111,6 +120,28 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     response
 }
 
+/// Takes a captured connection of `isthmus run` if `REGISTRY_ONLY` is in force, and serves it as in a pod. Otherwise the
+/// response is 421, and the relay connects by itself.
+fn serve_captured(worker: Rc<Worker>, relay: &Downstream, to: SocketAddr, upload: Body) -> Response {
+    let snapshot = worker.shared.snapshot.load_full();
+    if !snapshot.synced {
+        return Response::new(StatusCode::SERVICE_UNAVAILABLE);
+    }
+    if !snapshot.scope.registry_only {
+        return Response::new(StatusCode::MISDIRECTED_REQUEST);
+    }
+    let (tunnel, response) = Tunnel::open(upload);
+    // With port 0, the relay only asks for the policy.
+    if to.port() != 0 {
+        let downstream = Rc::new(Downstream { local: to.to_string(), ..relay.clone() });
+        isthmus_http::task::spawn(downstream.carry(async move {
+            let _in_flight = worker.shared.in_flight.enter();
+            external::serve(worker, tunnel, to).await;
+        }));
+    }
+    response
+}
+
 /// Returns the target if it is among the addresses that the sidecar of a host gives to services and pods.
 fn address_of_service(worker: &Worker, target: &str) -> Option<SocketAddr> {
     let address: SocketAddrV4 = target.parse().ok()?;
@@ -163,8 +194,9 @@ async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: Tunne
     record.details.downstream = Some(worker.downstream(&tunnel));
     record.details.upstream = Some(Upstream::new(&server, String::new()));
     worker.telemetry.borrow_mut().record_opened(&mut record);
+    let program = program(&worker, &record);
     let timer = idle_timer(&worker, &record);
-    if !copy_until_idle(&mut tunnel, &mut server, timer, |received, sent| record.add_bytes(received, sent))
+    if !copy_until_idle(&mut tunnel, &mut server, timer, program, |received, sent| record.add_bytes(received, sent))
         .await
         .is_complete()
     {

@@ -16,13 +16,12 @@ use isthmus_mesh::{
     statement::Protocol,
 };
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
 
 use super::{SERVER_FIRST_TIMEOUT, serve_outbound_http};
 use crate::{
     outbound::{ClientEntry, real_address, stream::ServiceConnection},
     protocol::{
-        copy::{copy_and_record, copy_until_idle, idle_timer},
+        copy::{copy_and_record, copy_until_idle, idle_timer, program},
         detect::{self, Detected},
         response::unknown_peer,
     },
@@ -47,7 +46,7 @@ const CLIENT_FIRST_TIMEOUT: Duration = Duration::from_secs(15);
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(120), Duration::from_secs(15));
 
 /// Serves a connection to an address that no Service has.
-pub(super) async fn serve(worker: Rc<Worker>, client: TcpStream, to: SocketAddr) {
+pub(super) async fn serve(worker: Rc<Worker>, client: impl Transport + 'static, to: SocketAddr) {
     let mut client = Rewind::new(client);
     let mut server_name = None;
     match first_bytes(&worker, &mut client, to).await {
@@ -85,7 +84,7 @@ pub(super) async fn serve(worker: Rc<Worker>, client: TcpStream, to: SocketAddr)
 }
 
 /// Detects the protocol of the client if that matters. Otherwise the client counts as silent.
-async fn first_bytes(worker: &Worker, client: &mut Rewind<TcpStream>, to: SocketAddr) -> Detected {
+async fn first_bytes(worker: &Worker, client: &mut Rewind<impl Transport>, to: SocketAddr) -> Detected {
     let timeout = {
         let snapshot = worker.shared.snapshot.load();
         let hosts = &snapshot.external_hosts;
@@ -130,10 +129,13 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
             // alive.
             let keepalive = TcpKeepalive::new().with_time(KEEPALIVE.0).with_interval(KEEPALIVE.1);
             let _ = SockRef::from(&server).set_tcp_keepalive(&keepalive);
+            let program = program(worker, &record);
             let timer = idle_timer(worker, &record);
-            if !copy_until_idle(&mut client, &mut server, timer, |received, sent| record.add_bytes(received, sent))
-                .await
-                .is_complete()
+            if !copy_until_idle(&mut client, &mut server, timer, program, |received, sent| {
+                record.add_bytes(received, sent)
+            })
+            .await
+            .is_complete()
             {
                 record.flag = Some(ResponseFlag::UpstreamConnectionTermination);
             }

@@ -84,6 +84,8 @@ pub(super) async fn to_unknown(
     request: Request,
 ) -> Response {
     let (host, port) = split_authority(info.head.authority());
+    let full_host = worker.shared.snapshot.load().complete_short_name(host);
+    let host = full_host.as_deref().unwrap_or(host);
     if original.is_none() && (is_mesh_host(host) || host.is_empty()) {
         let detail = worker.shared.snapshot.load().why_unknown(host);
         return refuse(worker, info, ResponseFlag::NoRouteFound, detail);

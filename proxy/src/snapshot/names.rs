@@ -22,6 +22,24 @@ impl Snapshot {
         }
     }
 
+    /// Returns the host that `db`, `db.shop` or `db.shop.svc` stands for on a machine, whose resolver has no search domain
+    /// of the mesh. A Service of this cluster comes before an import.
+    pub(crate) fn complete_short_name(&self, host: &str) -> Option<String> {
+        let host = host.trim_end_matches('.');
+        if self.context.addressing != Addressing::Listeners || host.split('.').nth(3).is_some() {
+            return None;
+        }
+        let host = host.to_ascii_lowercase();
+        let (name, rest) = host.split_once('.').unwrap_or((&host, &self.context.namespace));
+        let name = ServiceName::new(rest.strip_suffix(".svc").unwrap_or(rest), name).ok()?;
+        let service = self.summary(&name)?;
+        if service.has_cluster_host {
+            Some(name.cluster_host())
+        } else {
+            service.clusterset.then(|| name.clusterset_host())
+        }
+    }
+
     /// Returns what the name of a service resolves to.
     pub(crate) fn resolve_service(&self, name: &ServiceName, scope: HostScope) -> Option<Host> {
         let service = self.summary(name).filter(|service| self.has_name(service, scope))?;

@@ -40,6 +40,8 @@ impl Snapshot {
 
     /// Returns the service with this host name and the name's scope, if the workload may call this port.
     pub(crate) fn callable_host(&self, host: &str, port: u16) -> Option<(Arc<ServiceState>, HostScope)> {
+        let full_host = self.complete_short_name(host);
+        let host = full_host.as_deref().unwrap_or(host);
         if let Some(state) = self.routed_host(host, port) {
             return Some((state, HostScope::Cluster));
         }

@@ -12,7 +12,8 @@ use tokio::{
 };
 
 use super::{
-    dns::Resolver,
+    dns::{self, Resolver},
+    egress::Egress,
     packet::{Flow, Syn},
     sidecar::Sidecar,
     stream::{Streams, reset_on_close},
@@ -27,6 +28,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The connections of one program.
 pub(super) struct Connections {
     sidecar: Sidecar,
+    egress: Arc<Egress>,
     network: Arc<ProgramNetwork>,
     resolver: Arc<Resolver>,
     injector: Arc<Injector>,
@@ -42,7 +44,8 @@ impl Connections {
         injector: Arc<Injector>,
         streams: Streams,
     ) -> Arc<Self> {
-        Arc::new(Self { sidecar, network, resolver, injector, streams, opening: Mutex::default() })
+        let egress = Egress::start(sidecar);
+        Arc::new(Self { sidecar, egress, network, resolver, injector, streams, opening: Mutex::default() })
     }
 
     /// Begins to open a connection, unless the SYN is a repetition.
@@ -68,10 +71,15 @@ impl Connections {
     }
 
     async fn serve(self: Arc<Self>, syn: Syn, accepted: oneshot::Receiver<TcpStream>) {
-        if let (Ok(server), Some(packet)) = (self.connect(syn.flow.to).await, syn.packet()) {
+        let to = syn.flow.to;
+        if dns::is_nameserver(to) {
+            if let Some(program) = self.complete_handshake(&syn, accepted).await {
+                reset_on_close(&program, false);
+                return self.resolver.serve_tcp(program, to).await;
+            }
+        } else if let Ok(server) = self.connect(to).await {
             let stream = self.streams.begin();
-            self.injector.send(&packet, syn.flow.to.ip());
-            if let Ok(Ok(program)) = timeout(ACCEPT_TIMEOUT, accepted).await {
+            if let Some(program) = self.complete_handshake(&syn, accepted).await {
                 return stream.copy(program, server).await;
             }
         }
@@ -79,6 +87,11 @@ impl Connections {
         if let Some(refusal) = syn.refusal() {
             self.injector.send(&refusal, syn.flow.from.ip());
         }
+    }
+
+    async fn complete_handshake(&self, syn: &Syn, accepted: oneshot::Receiver<TcpStream>) -> Option<TcpStream> {
+        self.injector.send(&syn.packet()?, syn.flow.to.ip());
+        timeout(ACCEPT_TIMEOUT, accepted).await.ok()?.ok()
     }
 
     async fn connect(&self, to: SocketAddr) -> io::Result<TcpStream> {
@@ -91,11 +104,6 @@ impl Connections {
         {
             return Ok(stream);
         }
-        if let Some(nameserver) = self.resolver.replacement(to)
-            && let Ok(stream) = TcpStream::connect(nameserver).await
-        {
-            return Ok(stream);
-        }
-        TcpStream::connect(to).await
+        self.egress.connect(to).await
     }
 }

@@ -1,18 +1,13 @@
 //! Passes the program's datagrams on, from one socket of the machine for each pair of addresses, as a NAT does.
 
-use std::{
-    collections::HashMap,
-    io,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, io, sync::Arc, time::Instant};
 
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::{net::UdpSocket, sync::Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    dns::{self, Resolver},
+    dns::{self, QUERY_TIMEOUT, Resolver},
     packet::Flow,
 };
 use crate::namespace::Injector;
@@ -20,8 +15,7 @@ use crate::namespace::Injector;
 /// The most flows. A further flow replaces the flow that has not sent for the longest time.
 const MAX_FLOWS: usize = 1024;
 /// The most DNS queries in flight. Further queries are dropped, and resolvers repeat them.
-const MAX_QUERIES: usize = 512;
-const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const MAX_QUERIES: usize = 512;
 
 /// The flows of one program.
 pub(super) struct Flows {

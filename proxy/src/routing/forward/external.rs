@@ -153,7 +153,11 @@ impl Call<'_> {
     /// Returns the address that the client chose. A client of the explicit proxy may name one of the ServiceEntry's.
     fn original_destination(&self) -> Option<IpAddr> {
         let shared = &self.worker.shared;
-        let captured = shared.config.capture.and(self.target.downstream());
+        let config = &shared.config;
+        // The relay of `isthmus run` states the address of a connection that it has captured.
+        let is_stated = |port| config.application_socket.is_some() && port != Some(isthmus_mesh::ports::EXPLICIT_PROXY);
+        let captured =
+            self.target.downstream().filter(|client| config.capture.is_some() || is_stated(client.local_port()));
         let captured = captured.and_then(|client| client.local.parse::<SocketAddr>().ok()).map(|to| to.ip());
         captured.filter(|address| !address.is_loopback() && !is_automatic(*address)).or_else(|| {
             let address = self.name.trim_matches(['[', ']']).parse().ok()?;
