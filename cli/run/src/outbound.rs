@@ -2,6 +2,9 @@
 //! the mesh.
 
 mod dns;
+mod egress;
+mod held_sockets;
+mod local_ports;
 mod packet;
 mod sidecar;
 mod stream;
@@ -19,14 +22,26 @@ use isthmus_localmesh::{
     plan::workload_spec::{AddedWorkload, PortForward},
     state::StateDir,
 };
-use isthmus_runtime::{listen, socket_owner::SocketOwners, users::current_user_id};
+use isthmus_output::stderr;
+use isthmus_runtime::{listen, users::current_user_id};
+use isthmus_tcp::peer::{self, Peer, Peers};
 use rustix::net::{RecvFlags, recv};
 use tokio::{
     io::{Interest, unix::AsyncFd},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
+    task::unconstrained,
 };
 
-use self::{dns::Resolver, packet::Packet, sidecar::Sidecar, stream::Streams, tcp::Connections, udp::Flows};
+use self::{
+    dns::Resolver,
+    held_sockets::HeldSockets,
+    packet::Packet,
+    sidecar::Sidecar,
+    stream::{Stream, Streams},
+    tcp::Connections,
+    udp::Flows,
+};
+pub(crate) use self::{dns::is_nameserver, local_ports::LocalPorts};
 use crate::namespace::{Capture, ProgramNetwork, logged_packet};
 
 /// Room for the largest packet with its attributes.
@@ -38,11 +53,19 @@ const BACKLOG: u32 = 4096;
 pub(crate) struct Outbound {
     sidecar: Sidecar,
     streams: Streams,
+    held: Arc<HeldSockets>,
+    /// The program's user.
+    user: u32,
 }
 
 impl Outbound {
-    pub(crate) fn new(workload: &AddedWorkload) -> Self {
-        Self { sidecar: Sidecar(workload.address), streams: Streams::default() }
+    pub(crate) fn new(workload: &AddedWorkload, user: Option<u32>) -> Self {
+        Self {
+            sidecar: Sidecar(workload.address),
+            streams: Streams::default(),
+            held: Arc::default(),
+            user: user.unwrap_or_else(current_user_id),
+        }
     }
 
     /// Serves the captured packets in the background.
@@ -73,34 +96,59 @@ impl Outbound {
         socket.set_reuseaddr(true)?;
         let listener = socket.bind(address).and_then(|()| socket.listen(BACKLOG));
         let listener = listener.with_context(|| format!("cannot listen on {address}; forward another port"))?;
-        let is_shared = matches!(network, ProgramNetwork::Machine);
-        tokio::spawn(self.clone().serve_forward(listener, format!("{}:{}", forward.host, forward.port), is_shared));
+        let is_shared = matches!(network, ProgramNetwork::Machine(_));
+        if is_shared {
+            peer::prepare(&listener).with_context(|| format!("cannot tell the users of {address} apart"))?;
+            self.held.add_listener(address);
+        }
+        let authority = format!("{}:{}", forward.host, forward.port);
+        let sidecar = self.sidecar;
+        let serve = move |stream: Stream, client| {
+            let authority = authority.clone();
+            stream.copy_to(client, async move { sidecar.connect(&authority).await })
+        };
+        tokio::spawn(self.clone().accept(listener, is_shared, serve));
         Ok(())
     }
 
-    async fn serve_forward(self, listener: TcpListener, authority: String, is_shared: bool) {
-        let mut owners = SocketOwners::default();
+    /// Serves the clients of a local port until the program has ended.
+    async fn accept<F>(self, listener: TcpListener, is_shared: bool, serve: impl Fn(Stream, TcpStream) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut peers = Peers::default();
+        let mut has_warned = false;
+        let _unflushed_backlog = self.streams.begin();
         loop {
-            let (client, from) = listen::accept(&listener).await;
+            let (client, from) = tokio::select! {
+                biased;
+                // Tokio would otherwise interrupt a long backlog, which would then seem to be empty.
+                accepted = unconstrained(listen::accept(&listener)) => accepted,
+                // The next run of the program needs the port while this relay still flushes.
+                () = self.streams.program_ended() => return,
+            };
             stream::reset_on_close(&client, true);
             // Every user can connect to a port of the machine, and would call with the program's identity.
-            let mut owner = || owners.find(from, client.local_addr().ok()?).ok().flatten();
-            if is_shared && !owner().is_some_and(|user| [0, current_user_id()].contains(&user)) {
-                continue;
-            }
-            let authority = authority.clone();
-            let stream = self.streams.begin();
-            tokio::spawn(async move {
-                if let Ok(server) = self.sidecar.connect(&authority).await {
-                    stream.copy(client, server).await;
+            if is_shared {
+                let peer = peers.identify(&client);
+                self.held.release(from);
+                if matches!(peer, Ok(Peer::Unknown)) && !std::mem::replace(&mut has_warned, true) {
+                    stderr::write_line(format_args!(
+                        "isthmus: dropping the bytes of clients that close before their user is known; run `sudo isthmus \
+                         host prepare`, or give a container the capability SYS_PTRACE"
+                    ));
                 }
-            });
+                if !matches!(peer, Ok(Peer::User(user)) if [0, self.user].contains(&user)) {
+                    continue;
+                }
+            }
+            tokio::spawn(serve(self.streams.begin(), client));
         }
     }
 
-    /// Returns when everything that the ended program has written is passed on.
-    pub(crate) async fn flushed(&self) {
-        self.streams.flushed().await;
+    /// Passes on what the ended program has written, and returns the number of connections on which that has failed.
+    pub(crate) async fn flush(&self) -> usize {
+        self.streams.flush().await
     }
 }
 

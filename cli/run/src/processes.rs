@@ -2,6 +2,7 @@
 
 use std::{fs, io, os::fd::OwnedFd, path::PathBuf, time::Duration};
 
+use isthmus_localmesh::stop::StopSettings;
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -11,8 +12,10 @@ use tokio::{
 
 use crate::environment::Variable;
 
-/// The time between SIGTERM and SIGKILL.
-const GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// How long a process may outlast SIGKILL, which it does while it waits for a dead disk.
+const KILL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time in which a new daemon leaves the session of its parent.
+const DETACH_TIME: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The process of the program.
@@ -29,11 +32,23 @@ impl Program {
         let _ = self.0.readable().await;
     }
 
-    pub(crate) async fn end(&self) {
-        for signal in [Signal::TERM, Signal::KILL] {
+    pub(crate) async fn end(&self, stop: StopSettings) {
+        for (signal, time) in [(stop.signal.into(), stop.grace_period), (Signal::KILL, KILL_TIMEOUT)] {
             let _ = pidfd_send_signal(&self.0, signal);
-            let _ = timeout(GRACE_PERIOD, self.exited()).await;
+            let _ = timeout(time, self.exited()).await;
         }
+    }
+}
+
+/// The id of a session. It is 0 if the session has begun outside this container, which rustix's `getsid` cannot return.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Session(u32);
+
+impl Session {
+    pub(crate) fn of(pid: i32) -> Option<Self> {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        // The name is followed by the state, the parent, the group and the session.
+        stat.rsplit_once(')')?.1.split_whitespace().nth(3)?.parse().ok().map(Self)
     }
 }
 
@@ -52,15 +67,22 @@ impl Descendants {
         Self { network, variable: format!("{name}={value}") }
     }
 
-    pub(crate) async fn end(&self) {
+    /// Returns the name of a process that has left the program's session, as a daemon does.
+    pub(crate) async fn find_daemon(&self, session: Option<Session>) -> Option<String> {
+        self.find().first()?;
+        sleep(DETACH_TIME).await;
+        let daemon = self.find().into_iter().map(Pid::as_raw_pid).find(|pid| Session::of(*pid) != session)?;
+        Some(fs::read_to_string(format!("/proc/{daemon}/comm")).ok()?.trim_end().into())
+    }
+
+    pub(crate) async fn end(&self, stop: StopSettings) {
         let started = Instant::now();
         let mut remaining = self.find();
-        send(&remaining, Signal::TERM);
-        // A process that waits for a dead disk survives even SIGKILL.
-        while !remaining.is_empty() && started.elapsed() < 2 * GRACE_PERIOD {
+        send(&remaining, stop.signal.into());
+        while !remaining.is_empty() && started.elapsed() < stop.grace_period.saturating_add(KILL_TIMEOUT) {
             sleep(POLL_INTERVAL).await;
             remaining = self.find();
-            if started.elapsed() > GRACE_PERIOD {
+            if started.elapsed() > stop.grace_period {
                 send(&remaining, Signal::KILL);
             }
         }

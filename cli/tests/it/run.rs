@@ -1,5 +1,10 @@
 //! `isthmus run` and `isthmus up -f`, with real programs.
 
+mod readme;
+mod translation;
+
+mod mesh_file;
+
 use std::{
     io::Write,
     net::TcpListener,
@@ -60,33 +65,6 @@ fn wait_until_nothing_is_left(mesh: &TestMesh) {
 }
 
 #[test]
-fn a_call_survives_the_loss_of_either_serving_cluster() {
-    let mesh = start_mesh(10, "3");
-    let servers = ["us-west", "eu-west"].map(|cluster| {
-        let arguments = format!("--cluster {cluster} --name shop --port 80 --export -- python3 -u -m http.server 80");
-        start(run(&mesh, &arguments), "Serving HTTP")
-    });
-    for cluster in ["us-west", "eu-west"] {
-        eventually("both clusters serve", || {
-            let endpoints = String::from_utf8(mesh.run(&["endpoints", "shop.default", "-o", "json"]).stdout).unwrap();
-            if endpoints.matches("\"usable\"").count() == 2 { Ok(()) } else { Err(endpoints) }
-        });
-        mesh.run_ok(&["trace", &format!("shop@{cluster}"), "shop.default"]);
-        mesh.run_ok(&["cluster", "kill", cluster]);
-        assert!(mesh.run_err(&["run", "--cluster", cluster, "true"]).contains("isthmus cluster start"));
-        let call = run(&mesh, "-- curl -fsS --retry 5 http://shop.default.svc.clusterset.local/");
-        assert!(succeed(call).contains("network.py"));
-        mesh.run_ok(&["cluster", "start", cluster]);
-    }
-    mesh.run_ok(&["down"]);
-    for server in servers {
-        assert!(server.wait().1.contains("ending shop, because the mesh has stopped"));
-    }
-    mesh.wait_until_stopped();
-    wait_until_nothing_is_left(&mesh);
-}
-
-#[test]
 fn connections_behave_as_without_the_mesh() {
     let mesh = TestMesh::new(13);
     let hosts = mesh.state().with_file_name("hosts");
@@ -115,18 +93,15 @@ fn connections_behave_as_without_the_mesh() {
         let _server = start(run(&mesh, &serve), "listening");
         succeed(run(&mesh, &format!("python3 network.py check {name} {name}.default.svc.cluster.local {port}")));
     }
+    let _server =
+        start(run(&mesh, "--name once --port 80/tcp python3 network.py answer-once once 0.0.0.0 80"), "listening");
+    succeed(run(&mesh, "python3 network.py read-late once once 80"));
+    wait_until_nothing_is_left(&mesh);
 }
 
 #[test]
-fn names_resolve_in_their_short_forms_and_where_nsswitch_stops_before_dns() {
-    let mesh = start_mesh(20, "1");
-    let _server = start(run(&mesh, "--name shop --port 80 python3 -u -m http.server 80"), "Serving HTTP");
-    // The final dots keep the search domains of the machine out of the test.
-    succeed(run(&mesh, "curl -fsS --fail-early --retry 5 shop. shop.default. shop.default.svc."));
-    std::fs::write(mesh.state().join("nsswitch"), "hosts: files [NOTFOUND=return] dns\n").unwrap();
-    let mount = "mount --bind $ISTHMUS_STATE_DIR/nsswitch /etc/nsswitch.conf";
-    let lookup = format!("{AS_ORDINARY_USER} isthmus run getent ahostsv4 shop.default.svc.cluster.local");
-    assert!(succeed(shell(&mesh, &format!("unshare --mount sh -c '{mount} && {lookup}'"))).starts_with("127.20."));
+fn names_of_the_mesh_come_before_those_of_a_company_and_registry_only_binds() {
+    succeed(shell(&TestMesh::new(20), "unshare --net --pid --mount-proc --kill-child ./company"));
 }
 
 #[test]
@@ -147,7 +122,7 @@ fn the_command_is_the_program_and_leaves_nothing_behind() {
         assert!(config(&mesh.state(), "us-east").join("workload.shop.default.yaml").exists());
         copy.signal(Signal::KILL);
         // The output stays open until the daemon and the relay have ended.
-        copy.wait();
+        assert!(copy.wait().1.contains("has left in the background"));
     }
     let orphan = start(run(&mesh, daemon), "started");
     let relay = succeed(shell(&mesh, "pgrep --newest -f \"run-rela[y].*$ISTHMUS_STATE_DIR\""));
@@ -161,14 +136,11 @@ fn the_command_is_the_program_and_leaves_nothing_behind() {
 }
 
 #[test]
-fn without_nftables_a_program_gets_proxy_variables_and_forwarded_ports() {
+fn without_namespaces_a_program_gets_proxy_variables_and_forwarded_ports() {
     let mesh = start_mesh(15, "1");
-    let tools = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink("/bin/false", tools.path().join("nft")).unwrap();
-    let run =
-        |arguments: &str| shell(&mesh, &format!("env PATH={}:$PATH isthmus run {arguments}", tools.path().display()));
+    let run = |arguments: &str| shell(&mesh, &format!("isthmus run --no-namespaces {arguments}"));
     let server = run("--name shop -p 80:18000 sh -c 'python3 -u -m http.server -b $ISTHMUS_ADDRESS 18000'");
-    let _server = start(server, "only through the variable http_proxy");
+    let _server = start(server, "Serving HTTP");
     let host = "shop.default.svc.cluster.local";
     assert!(succeed(run(&format!("curl -fsS --retry 6 --retry-all-errors http://{host}/"))).contains("network.py"));
 
@@ -184,6 +156,9 @@ fn without_nftables_a_program_gets_proxy_variables_and_forwarded_ports() {
         let of_other_user = shell(&mesh, &format!("setpriv --reuid 65534 {call}")).output().unwrap();
         assert!(!of_other_user.status.success() && of_other_user.stderr.starts_with(b"curl:"), "{of_other_user:?}");
     }
+    mesh.run_ok(&["trace", "shop@us-east", "shop.default"]);
+    mesh.run_ok(&["cluster", "kill", "us-east"]);
+    assert!(mesh.run_err(&["run", "--no-namespaces", "true"]).contains("isthmus cluster start"));
 }
 
 #[test]
@@ -219,6 +194,9 @@ fn a_mesh_file_does_not_start_with_a_failing_server_or_an_invalid_policy() {
     };
     let error = error_with("programs: [{name: shop, ports: [80], command: [sh, -c, 'echo no database; exit 3']}]");
     assert!(error.contains("shop of east ended before it served port 80 (exit status: 3: no database)"), "{error}");
+    let error = error_with("programs: [{name: job, restart: no, command: sh -c 'echo no table; exit 4'}]");
+    assert!(error.contains("job of east failed (exit status: 4: no table)"), "{error}");
+    assert_eq!(mesh.run_ok(&["logs", "job"]).trim(), "job@east | no table");
     let policy = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: a}\nspec: {action: NO}";
     std::fs::write(file.with_file_name("policy.yaml"), policy).unwrap();
     let error = error_with("config: [policy.yaml]");

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, OptionFuture, select};
 use isthmus_http::{
     Transport,
     batching::{Turn, with_read_buffer},
@@ -25,7 +25,7 @@ use crate::{
     protocol::idle::IdleTimer,
     telemetry::{Record, Reporter},
     upstream::pool::Peer,
-    worker::Worker,
+    worker::{Worker, program_end::Program},
 };
 
 /// Time in which the last bytes of a side that takes no more are still passed on. They often say why it has closed.
@@ -52,6 +52,7 @@ impl End {
 async fn copy_counted(
     client: &mut impl Transport,
     server: &mut impl Transport,
+    program: Option<Program<'_>>,
     on_progress: impl FnMut(u64, u64),
 ) -> End {
     let on_progress = RefCell::new(on_progress);
@@ -65,7 +66,16 @@ async fn copy_counted(
     };
     let is_upload = matches!(other, Either::Left(_));
     let is_by_server = match first {
-        Ok(()) => return if other.await.is_ok() { End::Complete } else { End::Broken },
+        Ok(()) => {
+            // An ended program reads nothing more, so a peer that keeps its half open must not hold up the drain. The
+            // kernel, or the driver of a movable stream, delivers what is written.
+            let gone = program.filter(|program| program.is_client == is_upload).map(|program| Box::pin(program.gone()));
+            return tokio::select! {
+                biased;
+                end = other => if end.is_ok() { End::Complete } else { End::Broken },
+                Some(()) = OptionFuture::from(gone) => End::Complete,
+            };
+        }
         Err(Failure::Read) => !is_upload,
         Err(Failure::Write) => {
             let _ = tokio::time::timeout(LAST_BYTES_TIMEOUT, other).await;
@@ -89,14 +99,21 @@ pub(crate) fn idle_timer(worker: &Worker, record: &Record) -> Option<Box<IdleTim
     IdleTimer::new(chain.connection_settings(&ports, &downstream.server_name).tcp_idle_timeout)
 }
 
+/// Returns the program of `isthmus run` that a connection belongs to.
+pub(crate) fn program<'a>(worker: &'a Worker, record: &Record) -> Option<Program<'a>> {
+    let socket = worker.shared.config.application_socket.as_deref()?;
+    Some(Program { drain: &worker.shared.drain, socket, is_client: matches!(record.reporter, Reporter::Source) })
+}
+
 /// As [`copy_counted`], but fails when the timer expires.
 pub(crate) async fn copy_until_idle(
     client: &mut impl Transport,
     server: &mut impl Transport,
     timer: Option<Box<IdleTimer>>,
+    program: Option<Program<'_>>,
     mut on_progress: impl FnMut(u64, u64),
 ) -> End {
-    let mut copying = pin!(copy_counted(client, server, |received, sent| {
+    let mut copying = pin!(copy_counted(client, server, program, |received, sent| {
         timer.iter().for_each(|timer| timer.touch());
         on_progress(received, sent);
     }));
@@ -130,12 +147,13 @@ where
         }
     };
     let timer = idle_timer(worker, record);
+    let program = program(worker, record);
     let on_progress = |received: u64, sent| {
         on_bytes(received > 0);
         open_once(record, peer.is_known());
         record.add_bytes(received, sent);
     };
-    let end = copy_until_idle(client, server, timer, on_progress).await;
+    let end = copy_until_idle(client, server, timer, program, on_progress).await;
     open_once(record, true);
     end
 }
@@ -269,12 +287,26 @@ mod tests {
         (near, listener.accept().await.unwrap().0)
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_client_gets_the_response_of_an_ended_program_and_does_not_hold_up_the_drain() {
+        let (mut client, mut to_client) = pair().await;
+        let (mut server, mut to_server) = pair().await;
+        server.write_all(b"last words").await.unwrap();
+        drop(server);
+        let (trigger, drain) = isthmus_runtime::drain::Drain::pair();
+        trigger.drain("SIGTERM");
+        let program = Program { drain: &drain, socket: "/dev/null/gone".as_ref(), is_client: false };
+        assert!(copy_counted(&mut to_client, &mut to_server, Some(program), |_, _| {}).await.is_complete());
+        drop(to_client);
+        assert_eq!(client.read_to_end(&mut vec![]).await.unwrap(), 10);
+    }
+
     #[tokio::test]
     async fn what_a_reader_leaves_counts_against_the_budget_and_arrives_later() {
         let (mut client, mut to_client) = pair().await;
         let (mut server, mut to_server) = pair().await;
         let budget = Budget::new(1);
-        let mut copying = pin!(copy_counted(&mut to_client, &mut to_server, |_, _| {}));
+        let mut copying = pin!(copy_counted(&mut to_client, &mut to_server, None, |_, _| {}));
         let copying = poll_fn(|context| memory::within(&budget, || copying.as_mut().poll(context)));
         let talking = async {
             let piece = vec![7; 1 << 16];
@@ -301,7 +333,7 @@ mod tests {
         drop(server);
         to_client.readable().await.unwrap();
         to_server.ready(Interest::ERROR).await.unwrap();
-        assert!(!copy_counted(&mut to_client, &mut to_server, |_, _| {}).await.is_complete());
+        assert!(!copy_counted(&mut to_client, &mut to_server, None, |_, _| {}).await.is_complete());
         drop(to_client);
         let mut received = vec![];
         assert_eq!(client.read_to_end(&mut received).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);

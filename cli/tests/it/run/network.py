@@ -4,6 +4,7 @@ import socket
 import struct
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from unittest import TestCase
 
@@ -73,13 +74,43 @@ def check_machine(name: str, host: str, port: int, closed_port: int) -> None:
     socket.create_connection((host, port)).sendall(b"last words".ljust(5_000_000))
 
 
+def answer_once(name: str, host: str, port: int) -> None:
+    """Ends as soon as the kernel has its response."""
+    listener = socket.create_server((host, port))
+    print("listening on", port, flush=True)
+    stream = listener.accept()[0]
+    stream.sendall(name.encode() + 6 * PAYLOAD)
+    stream.close()
+
+
+def read_late(name: str, host: str, port: int) -> None:
+    """Reads nothing for longer than an ordinary drain lasts."""
+    with socket.create_connection((host, port), timeout=60) as stream:
+        time.sleep(7)
+        assert read_all(stream) == name.encode() + 6 * PAYLOAD
+
+
+def nameserver(label: str, host: str, port: int) -> None:
+    """Gives its own address to each name that has the label."""
+    server = socket.socket(type=socket.SOCK_DGRAM)
+    server.bind((host, port))
+    record = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(host)
+    while True:
+        query, client = server.recvfrom(512)
+        question = query[12 : query.index(0, 12) + 5]
+        exists = label.encode() in question.lower()
+        answers = int(exists and question.endswith(struct.pack("!HH", 1, 1)))
+        head = query[:2] + struct.pack("!5H", 0x8180 if exists else 0x8183, 1, answers, 0, 0)
+        server.sendto(head + question + answers * record, client)
+
+
 def main(action: str, name: str, host: str, *ports: str) -> None:
     if action == "check-machine":
         check_machine(name, host, *map(int, ports))
     elif action == "call":
         assert call(host, int(ports[0]), b"!") == name.encode() + b"!"
     else:
-        {"serve": serve, "check": check}[action](name, host, int(ports[0]))
+        globals()[action.replace("-", "_")](name, host, int(ports[0]))
 
 
 if __name__ == "__main__":
