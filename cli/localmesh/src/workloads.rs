@@ -2,9 +2,11 @@
 //! workload with ports share a Service, which ends with the last copy.
 
 pub(crate) mod files;
+mod leases;
 mod registry;
+mod unbound_services;
 
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
@@ -13,10 +15,15 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use self::registry::Registry;
+use self::{
+    leases::{Leases, has_relay},
+    registry::Registry,
+};
 use crate::{
     plan::{
-        Plan, sidecar_name,
+        Plan,
+        process::{Process, Role},
+        sidecar_name,
         workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
     },
     state::StateDir,
@@ -33,7 +40,10 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a mesh remembers of its added workloads.
 #[derive(Default)]
-pub(crate) struct WorkloadState(Mutex<Registry>);
+pub(crate) struct WorkloadState {
+    registry: Mutex<Registry>,
+    pub(crate) leases: Leases,
+}
 
 /// The added workloads of a running mesh.
 pub struct Workloads<'a> {
@@ -44,32 +54,63 @@ pub struct Workloads<'a> {
 }
 
 impl Workloads<'_> {
-    /// Starts the stored workloads of an earlier run, and deletes what its programs have left.
-    pub(crate) fn restore(&self) -> Result<()> {
-        let mut registry = self.added.0.lock();
-        let (stored, ended): (Vec<_>, Vec<_>) =
-            self.state.added_workloads()?.into_iter().partition(|workload| workload.kind == WorkloadKind::Stored);
+    /// Brings back the stored workloads of an earlier run, and on a machine those of the programs that still run. It
+    /// deletes what other programs have left. The sidecars in `children` run already.
+    pub(crate) fn restore(&self, children: &BTreeMap<String, u32>) -> Result<()> {
+        let mut registry = self.added.registry.lock();
+        let returns = |workload: &AddedWorkload| {
+            workload.kind == WorkloadKind::Stored
+                || children.contains_key(&sidecar_name(&workload.name))
+                || self.plan.host.is_some() && has_relay(&self.state.application_socket(workload.address))
+        };
+        let (returning, ended): (Vec<_>, Vec<_>) = self.state.added_workloads()?.into_iter().partition(returns);
         for workload in ended {
             self.delete_files(&workload)?;
             self.report_end(&workload);
         }
-        for workload in stored {
-            self.start_sidecar(&workload)?;
-            files::write_service(self.state, &workload.spec)?;
+        for workload in returning {
+            let name = sidecar_name(&workload.name);
+            let is_program = workload.kind == WorkloadKind::Program;
+            // Writing the files of a program's sidecar empties its directory, which a running sidecar still uses.
+            let sidecar = if is_program && children.contains_key(&name) {
+                Process { cluster: workload.spec.cluster.clone(), name, role: Role::Proxy, address: workload.address }
+            } else {
+                files::write_sidecar(self.plan, self.state, &workload)?
+            };
+            self.supervisor.add_or_adopt(sidecar, children);
+            if is_program {
+                self.added.leases.unclaimed.lock().push(workload.clone());
+            } else {
+                self.publish(&workload)?;
+            }
             registry.insert(workload);
         }
         self.record(&registry)
     }
 
+    /// Removes the restored workloads whose programs end before they have resumed their leases.
+    pub(crate) async fn remove_abandoned(&self, interval: Duration) -> Result<()> {
+        let leases = &self.added.leases;
+        let watch = async |workload: AddedWorkload| {
+            let socket = self.state.application_socket(workload.address);
+            while has_relay(&socket) && leases.unclaimed.lock().contains(&workload) {
+                sleep(interval).await;
+            }
+            if leases.claim(&workload) { self.remove(&workload.spec.cluster, &workload.name).await } else { Ok(()) }
+        };
+        let unclaimed = leases.unclaimed.lock().clone();
+        futures_util::future::join_all(unclaimed.into_iter().map(watch)).await.into_iter().collect()
+    }
+
     /// Deletes the files of the programs of a stopped mesh. Their names stay recorded, so that the next start tells control.
     pub(crate) fn delete_ended(&self) -> Result<()> {
-        self.added.0.lock().ending_with_mesh().try_for_each(|workload| self.delete_files(workload))
+        self.added.registry.lock().ending_with_mesh().try_for_each(|workload| self.delete_files(workload))
     }
 
     /// Returns all added workloads.
     #[must_use]
     pub fn list(&self) -> Vec<AddedWorkload> {
-        self.added.0.lock().active().cloned().collect()
+        self.added.registry.lock().active().cloned().collect()
     }
 
     /// Adds a workload with its Service, and returns when its sidecar is ready.
@@ -85,7 +126,7 @@ impl Workloads<'_> {
 
     /// As [`Self::add`], but the Service is left to [`Self::publish`].
     pub(crate) async fn add_unpublished(&self, spec: WorkloadSpec, kind: WorkloadKind) -> Result<AddedWorkload> {
-        let workload = self.added.0.lock().allocate(self.plan, spec, kind)?;
+        let workload = self.added.registry.lock().allocate(self.plan, spec, kind)?;
         let started = self.start(&workload).await;
         self.keep_if(started, workload).await
     }
@@ -100,14 +141,21 @@ impl Workloads<'_> {
     /// # Errors
     /// Fails if no such workload was added, or if its files cannot be deleted.
     pub async fn remove(&self, cluster: &ClusterName, name: &str) -> Result<()> {
-        let workload = self.added.0.lock().begin_removal(cluster, name)?;
+        let workload = self.added.registry.lock().begin_removal(cluster, name)?;
         // The sidecar ends even if a file cannot be changed, because it holds the identity.
-        let withdrawn = self.withdraw(&workload);
+        let withdrawn = match workload.kind {
+            WorkloadKind::Stored => self.withdraw(&workload),
+            // That tells the sidecar to deliver the program's last bytes. A withdrawn export would cut them off.
+            WorkloadKind::Program => files::remove(&self.state.application_socket(workload.address)),
+        };
+        if workload.kind == WorkloadKind::Program {
+            self.supervisor.drain(cluster, &sidecar_name(name)).await;
+        }
         self.supervisor.remove(cluster, name).await;
         let deleted = files::remove_sidecar(self.state, &workload);
         self.report_end(&workload);
-        self.added.0.lock().finish_removal(&workload);
-        withdrawn.and(deleted)
+        self.added.registry.lock().finish_removal(&workload);
+        withdrawn.and(deleted).and(self.withdraw(&workload))
     }
 
     fn delete_files(&self, workload: &AddedWorkload) -> Result<()> {
@@ -137,9 +185,11 @@ impl Workloads<'_> {
         outcome.map(|()| workload)
     }
 
+    /// Deletes the Service, unless another copy serves it or still drains, and records the remaining workloads.
     fn withdraw(&self, workload: &AddedWorkload) -> Result<()> {
-        let registry = self.added.0.lock();
-        if !registry.active().any(|other| other.spec.serves_name_of(&workload.spec)) {
+        let registry = self.added.registry.lock();
+        let mut others = registry.active().chain(registry.ending_with_mesh()).filter(|other| *other != workload);
+        if !others.any(|other| other.spec.serves_name_of(&workload.spec)) {
             files::remove_service(self.state, &workload.spec)?;
         }
         self.record(&registry)
@@ -154,7 +204,7 @@ impl Workloads<'_> {
     }
 
     async fn start(&self, workload: &AddedWorkload) -> Result<()> {
-        self.record(&self.added.0.lock())?;
+        self.record(&self.added.registry.lock())?;
         self.start_sidecar(workload)?;
         let AddedWorkload { name, spec: WorkloadSpec { cluster, .. }, .. } = workload;
         let health = SocketAddr::new(workload.address, ports::HEALTH);

@@ -17,7 +17,7 @@ const MAX_REQUEST_BYTES: u64 = 64 * 1024;
 pub(crate) struct Channel(BufReader<UnixStream>);
 
 impl Channel {
-    pub(super) fn new(stream: UnixStream) -> Self {
+    pub(crate) fn new(stream: UnixStream) -> Self {
         Self(BufReader::new(stream))
     }
 
@@ -30,13 +30,13 @@ impl Channel {
     }
 
     /// Returns `None` if the client has closed the connection.
-    pub(super) async fn read_request(&mut self) -> Result<Option<String>> {
+    pub(crate) async fn read_request(&mut self) -> Result<Option<String>> {
         let mut line = String::new();
         let length = (&mut self.0).take(MAX_REQUEST_BYTES).read_line(&mut line).await?;
         Ok((length > 0).then_some(line))
     }
 
-    pub(super) async fn respond(&mut self, result: Result<Value>) -> Result<()> {
+    pub(crate) async fn respond(&mut self, result: Result<Value>) -> Result<()> {
         match result {
             Ok(result) => self.send(&json!({ "ok": result })).await,
             Err(reason) => self.send(&json!({ "error": format!("{reason:#}") })).await,
@@ -46,7 +46,11 @@ impl Channel {
     /// Returns `None` if the mesh has stopped.
     pub(crate) async fn read_response(&mut self) -> Result<Option<Value>> {
         let mut line = String::new();
-        self.0.read_line(&mut line).await?;
+        match self.0.read_line(&mut line).await {
+            // The mesh has ended before it had read everything.
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return Ok(None),
+            read => read?,
+        };
         let Ok(response) = serde_json::from_str::<Value>(&line) else { return Ok(None) };
         match (response.get("ok"), response.get("error").and_then(Value::as_str)) {
             (Some(ok), _) => Ok(Some(ok.clone())),
