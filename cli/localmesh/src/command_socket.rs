@@ -1,7 +1,6 @@
 //! Lets commands control a running mesh: a Unix socket in its state directory, with one line of JSON for the request
 //! and one for the response. Access is limited by the permissions of the directory.
 
-pub(crate) mod channel;
 pub(crate) mod lease;
 
 use std::sync::Arc;
@@ -15,10 +14,13 @@ use tokio::{
     sync::Notify,
 };
 
-use self::{channel::Channel, lease::LeaseRequest};
+use self::lease::{LeaseRequest, ResumeRequest};
 use crate::{
+    channel::Channel,
     config_files,
+    host_change::{self, Change},
     mesh::Mesh,
+    mesh_file::ReloadRequest,
     plan::workload_spec::{WorkloadKind, WorkloadSpec},
     state::StateDir,
     wan::{
@@ -92,6 +94,15 @@ pub enum MeshCommand {
     },
 }
 
+/// The requests that were added after release 0.4.0, whose [`MeshCommand`] cannot grow. Their fields tell them apart.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum LaterCommand {
+    Change(Change),
+    Resume(ResumeRequest),
+    Reload(ReloadRequest),
+}
+
 /// Creates the socket in the state directory.
 ///
 /// # Errors
@@ -120,7 +131,17 @@ async fn handle_connection(stream: UnixStream, mesh: &Mesh, down: &Notify) -> Re
     let Some(line) = client.read_request().await? else { return Ok(()) };
     let result = match serde_json::from_str::<MeshCommand>(&line) {
         Ok(command) => run_command(&command, mesh, down, &mut client).await,
-        Err(reason) => Err(anyhow!("invalid command: {reason}")),
+        Err(reason) => match serde_json::from_str(&line) {
+            Ok(LaterCommand::Change(change)) => {
+                let changes = mesh.changes.get().context("this is not the cluster of a machine")?;
+                return changes.send(host_change::Request { change, client }).await.ok().context("the cluster stops");
+            }
+            Ok(LaterCommand::Resume(request)) => {
+                lease::resume(mesh.workloads(), &request.workload, &mut client).await.map(|()| Value::Null)
+            }
+            Ok(LaterCommand::Reload(request)) => mesh.programs.reload(&mesh.workloads(), request).await,
+            Err(_) => Err(anyhow!("invalid command: {reason}")),
+        },
     };
     client.respond(result).await
 }

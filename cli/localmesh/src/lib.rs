@@ -12,12 +12,15 @@
 //! | [`state`] | the state directory: its lock and its files |
 //! | [`config_files`] | writes the files of every process: keys, enrolments, configuration |
 //! | [`supervisor`] | starts processes, restarts them with backoff, and kills them on request |
+//! | [`stop`] | the signal that stops a program, and its time to stop |
 //! | [`mesh`] | a running mesh: starts it, joins its clusters, restarts processes |
 //! | [`workloads`] | adds workloads to a running mesh, and removes them |
 //! | [`command_socket`] | the socket through which commands control a running mesh |
 //! | [`lease`] | holds a workload through that socket, for `isthmus run` |
 //! | [`mesh_file`] | the file of `isthmus up -f`, and the start of its programs |
+//! | [`host`] | runs a machine's cluster, and changes its settings and its program |
 //! | [`upkeep`] | rotates the logs and renews the enrolments of a machine's cluster |
+//! | [`program_report`] | tells the control planes which programs run, and which fail |
 //! | [`status`] | the data that `isthmus status` shows |
 //! | [`collector`] | collects that data from the processes |
 //! | [`wan`] | the emulated network between clusters in namespaces |
@@ -27,10 +30,16 @@
 pub mod address_plan;
 #[cfg(target_os = "linux")]
 mod attempts;
+#[cfg(target_os = "linux")]
+mod channel;
 pub mod collector;
 #[cfg(target_os = "linux")]
 pub mod command_socket;
 pub mod config_files;
+#[cfg(target_os = "linux")]
+pub mod host;
+#[cfg(target_os = "linux")]
+mod host_change;
 #[cfg(target_os = "linux")]
 pub mod lease;
 #[cfg(target_os = "linux")]
@@ -38,8 +47,11 @@ pub mod mesh;
 #[cfg(target_os = "linux")]
 pub mod mesh_file;
 pub mod plan;
+#[cfg(target_os = "linux")]
+pub mod program_report;
 pub mod state;
 pub mod status;
+pub mod stop;
 #[cfg(target_os = "linux")]
 pub mod supervisor;
 #[cfg(target_os = "linux")]

@@ -2,9 +2,10 @@
 //! then waits until a request from one cluster is answered by another.
 
 use std::{
+    collections::BTreeMap,
     net::{SocketAddr, TcpListener, UdpSocket},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -13,14 +14,14 @@ use isthmus_client::{admin, federation};
 use isthmus_mesh::{name::ClusterName, ports};
 use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::{sync::mpsc, time::sleep};
 
 pub use crate::plan::{control_admin_address, federation_admin_address};
 use crate::{
     attempts,
     collector::{self, StatusCollector},
-    config_files,
-    mesh_file::MeshFile,
+    config_files, host_change,
+    mesh_file::{MeshFile, Programs},
     plan::{
         ClusterPlan, Plan,
         process::{Process, Role},
@@ -57,7 +58,9 @@ pub struct Mesh {
     pub supervisor: Supervisor,
     /// The emulated network, if there is one; dropped after the processes.
     pub network: Option<EmulatedNetwork>,
-    file: MeshFile,
+    pub(crate) programs: Programs,
+    /// Where the changes of a machine's cluster go.
+    pub(crate) changes: OnceLock<mpsc::Sender<host_change::Request>>,
     added: WorkloadState,
     started_at: Instant,
     progress: Mutex<Progress>,
@@ -86,18 +89,42 @@ impl Mesh {
     /// # Errors
     /// As [`Self::spawn`].
     pub fn spawn_with(plan: Plan, file: MeshFile, state: StateDir, binary: PathBuf) -> Result<(Arc<Self>, StartMode)> {
+        Self::adopt(plan, file, state, binary, &BTreeMap::new())
+    }
+
+    /// As [`Self::spawn_with`], but the processes in `children` run already, with these ids.
+    pub(crate) fn adopt(
+        plan: Plan,
+        file: MeshFile,
+        state: StateDir,
+        binary: PathBuf,
+        children: &BTreeMap<String, u32>,
+    ) -> Result<(Arc<Self>, StartMode)> {
         let started_at = Instant::now();
         let lock = state.lock()?;
-        wait_for_free_addresses(&plan)?;
+        if children.is_empty() {
+            wait_for_free_addresses(&plan)?;
+        }
         let network = EmulatedNetwork::for_plan(&plan)?;
         let mode = state.record_plan(&plan)?;
         config_files::write(&plan, &state)?;
         file.write_config(&state)?;
-        let supervisor = Supervisor::start(binary, state.clone(), plan.processes());
-        let (progress, observer) = Default::default();
-        let added = WorkloadState::default();
-        let mesh = Self { plan, state, supervisor, network, file, added, started_at, progress, observer, _lock: lock };
-        mesh.workloads().restore()?;
+        let supervisor = Supervisor::start(binary, state.clone(), vec![]);
+        plan.processes().into_iter().for_each(|process| supervisor.add_or_adopt(process, children));
+        let mesh = Self {
+            plan,
+            state,
+            supervisor,
+            network,
+            programs: Programs::new(file),
+            changes: OnceLock::new(),
+            added: WorkloadState::default(),
+            started_at,
+            progress: Mutex::default(),
+            observer: tokio::sync::Mutex::default(),
+            _lock: lock,
+        };
+        mesh.workloads().restore(children)?;
         Ok((Arc::new(mesh), mode))
     }
 
@@ -106,9 +133,17 @@ impl Mesh {
     /// # Errors
     /// Fails if the files of a program cannot be deleted.
     pub async fn stop(&self) -> Result<()> {
+        // Programs end first, because they may need their sidecars to save their data.
+        self.added.leases.end_all().await;
+        self.programs.stop(&self.workloads()).await;
+        self.suspend().await;
+        self.workloads().delete_ended()
+    }
+
+    /// Stops all processes of a machine's cluster. The programs of `isthmus run` go on, and wait for its next start.
+    pub async fn suspend(&self) {
         self.supervisor.stop().await;
         let _ = std::fs::remove_file(self.state.socket());
-        self.workloads().delete_ended()
     }
 
     /// Returns the workloads that are added to the plan while the mesh runs.
@@ -159,7 +194,7 @@ impl Mesh {
             step(format!("waiting for the first response from {url} in {}", first.name));
             self.wait_for_response(first, url).await?;
         }
-        self.file.start_programs(&self.workloads(), step).await?;
+        self.programs.start(&self.workloads(), step).await?;
         let elapsed = self.started_at.elapsed();
         let mut progress = self.progress.lock();
         progress.step = None;

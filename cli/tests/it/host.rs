@@ -1,8 +1,8 @@
 //! Machines as clusters. Each has a state directory and loopback addresses of its own, and runs without systemd.
 
 use std::{
-    io::{BufRead, BufReader, Write},
-    net::TcpListener,
+    io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
     os::unix::process::CommandExt,
     process::Command,
     sync::{
@@ -94,16 +94,84 @@ fn a_server_of_one_machine_is_called_from_another() {
         eventually("the call of an allowed user", || reaches_shop(port, NOBODY));
     }
 
+    let mut program = office.command(&words("run --name waiter -- sleep 1000")).spawn().unwrap();
+    let address = || process(&office, "waiter.sidecar")["address"].clone();
+    eventually("the program", || std::fs::read(format!("/proc/{}/comm", program.id())).unwrap() == b"sleep\n");
+    let first_address = address();
+    a_connection_outlasts_changes(&hub, &office);
     ok(&office, "host stop");
     assert_refused(&office, "status", "isthmus host start");
     ok(&office, "host start");
+    assert_eq!(address(), first_address);
     eventually("a call after the restart", || reaches_shop(port, user));
     eventually("no findings", || office.run(&["check"]).status.success());
 
     status.store(503, Ordering::Relaxed);
     eventually("the failed health check", || rows(&office, "expose")[0]["healthy"] == false);
     assert_refused(&office, "check", "error");
+
+    let second = format!("localhost:{}", serve(Arc::new(AtomicU16::new(200))));
+    assert_eq!(rows(&office, &format!("{expose} --address 127.0.0.1 --address {second}"))[1]["address"], second);
+    eventually("the second server's health", || rows(&office, "expose")[1]["healthy"] == true);
+    assert_eq!(rows(&office, &format!("expose shop --port 80 --address {second} --export")).len(), 1);
+    assert_refused(&hub, &format!("forward billing {port}:shop:80 --address 0.0.0.0"), "--allow-from");
+    ok(&hub, &format!("forward billing {port}:shop:80"));
+    eventually("a call to a server that has a host name", || reaches_shop(port, user));
     assert!(rows(&office, "expose shop --remove").is_empty());
+
+    // Without an export, nobody depends on the machine.
+    eventually("the end of the export", || !ok(&hub, "services").contains("shop"));
+    ok(&office, "host stop");
+    eventually("an offline machine", || ok(&hub, "status").contains("office is offline"));
+    ok(&hub, "check");
+    assert!(program.try_wait().unwrap().is_none());
+    ok(&office, "down");
+    assert!(!program.wait().unwrap().success());
+}
+
+fn process(machine: &TestMesh, name: &str) -> Value {
+    let status = machine.status();
+    status["clusters"][0]["processes"].as_array().unwrap().iter().find(|row| row["name"] == name).unwrap().clone()
+}
+
+/// Holds one connection through a change of a setting, an upgrade that goes back, and an upgrade that works.
+fn a_connection_outlasts_changes(hub: &TestMesh, office: &TestMesh) {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    ok(office, &format!("expose echo --port 7:{}/tcp --export", server.local_addr().unwrap().port()));
+    std::thread::spawn(move || {
+        for stream in server.incoming().flatten() {
+            std::thread::spawn(move || std::io::copy(&mut &stream, &mut &stream));
+        }
+    });
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    ok(hub, &format!("forward admin {port}:echo.default:7"));
+    let echoes = |mut stream: &TcpStream| stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok();
+    let connect = || TcpStream::connect(("127.0.0.1", port));
+    eventually("the first echo", || connect().is_ok_and(|stream| echoes(&stream)));
+    let stream = connect().unwrap();
+    assert!(echoes(&stream));
+    let pid = |name| process(office, name)["pid"].clone();
+    let control = pid("control");
+    let sidecar = pid("echo.sidecar");
+    ok(office, "host start --transit");
+    assert_eq!(pid("control"), control);
+
+    let upgrade = |name: &str, script: &str| {
+        let program = office.state().join(name);
+        // A file that this process has open for writing while another test forks cannot be executed.
+        let write = ["-c", r#"printf '#!/bin/sh\n%s\n' "$1" >"$0" && chmod 700 "$0""#];
+        assert!(Command::new("sh").args(write).arg(&program).arg(script).status().unwrap().success());
+        office.command(&words("host start")).env("ISTHMUS_BIN", program).output().unwrap()
+    };
+    let refused = upgrade("broken", r#"[ "$1" = --version ]"#);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("keeps its earlier program"), "{refused:?}");
+    let upgraded = upgrade("next", &format!(r#"exec '{}' "$@""#, env!("CARGO_BIN_EXE_isthmus")));
+    assert!(upgraded.status.success(), "{upgraded:?}");
+    assert!(echoes(&stream));
+    assert_eq!(pid("echo.sidecar"), sidecar);
+    drop(stream);
+    eventually("the idle sidecar is replaced", || pid("echo.sidecar") != sidecar);
+    ok(office, "expose echo --remove");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! Counts the open client connections of the process. A drain ends when there are none.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use axum::{Json, Router, routing::get};
+use serde_json::json;
 use tokio::sync::watch;
 
 /// The counter. It is cheap to clone.
@@ -29,6 +31,16 @@ impl InFlight {
         // Cannot fail, because `self` keeps the sender alive.
         let _ = self.0.subscribe().wait_for(|count| *count == 0).await;
     }
+}
+
+/// Returns `/in_flight` for the admin port, which is served before the counter exists. After an upgrade, a machine
+/// replaces a sidecar once that has no connection.
+pub(crate) fn routes(counter: Arc<OnceLock<InFlight>>) -> Router {
+    let count = move || {
+        let connections = counter.get().map_or(0, |in_flight| *in_flight.0.borrow());
+        std::future::ready(Json(json!({ "connections": connections })))
+    };
+    Router::new().route("/in_flight", get(count))
 }
 
 impl Drop for Guard {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use isthmus_access::json::{list_at, text_at};
 use isthmus_client::federation;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
@@ -17,6 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::service::Service;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that the member gets to meet another member. The machine may be offline.
+const MEET_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A process that has ended this often is not expected to start. It may have found its port still taken at first.
 const MAX_EXITS: u32 = 3;
@@ -54,6 +57,24 @@ pub async fn crash_loop(state: &StateDir) -> anyhow::Error {
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns true if the mesh says that another machine runs this cluster, as after the cloning of a disk.
+pub async fn is_copy(cluster: &ClusterPlan) -> bool {
+    let is_own = |row: &Value| text_at(row, "/cluster") == cluster.name.as_str();
+    let is_ejected = |row: &Value| row.get("ejected") == Some(&Value::Bool(true));
+    let deadline = Instant::now() + MEET_TIMEOUT;
+    while let Ok(member) = federation::status(federation_admin_address(cluster)).await {
+        if list_at(&member, "/problems").iter().any(|row| text_at(row, "/kind") == "copied" && is_own(row)) {
+            return true;
+        }
+        let is_alone = list_at(&member, "/members").iter().all(|row| is_own(row) || is_ejected(row));
+        if is_alone || !list_at(&member, "/sessions").is_empty() || Instant::now() > deadline {
+            break;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    false
 }
 
 async fn status(state: &StateDir) -> Option<Status> {

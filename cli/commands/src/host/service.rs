@@ -2,20 +2,29 @@
 
 use std::{
     fs::{self, File, Permissions},
-    os::unix::fs::PermissionsExt,
+    os::unix::{fs::PermissionsExt, process::CommandExt},
     path::Path,
     process::{Command, Stdio},
+    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
 use isthmus_localmesh::state::{SYSTEM_DIR, StateDir};
 use isthmus_runtime::{disk, users::current_user_id};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::{
+    net::UnixStream,
+    time::{sleep, timeout},
+};
 
-use crate::local::{commands::stop_mesh, isthmus_binary};
+use crate::local::isthmus_binary;
 
 const UNIT: &str = "isthmus.service";
 const UNIT_FILE: &str = "/etc/systemd/system/isthmus.service";
 const BACKGROUND_LOG: &str = "logs/host.log";
+/// The time in which the background process has to start or to stop.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What keeps the cluster running.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,13 +58,21 @@ impl Service {
         Ok(())
     }
 
+    /// Writes the unit, if there is to be one. An upgrade does not enable a unit that its administrator has disabled.
+    pub fn install(self) -> Result<()> {
+        if self != Self::Systemd {
+            return Ok(());
+        }
+        let is_new = !self.is_installed();
+        disk::write_atomic(Path::new(UNIT_FILE), unit(&isthmus_binary()?)?.as_bytes())?;
+        fs::set_permissions(UNIT_FILE, Permissions::from_mode(0o644))?;
+        systemctl(if is_new { &["enable", UNIT] } else { &["daemon-reload"] })
+    }
+
     /// Installs the service, and starts it unless it runs.
     pub fn start(self, state: &StateDir) -> Result<()> {
-        let program = isthmus_binary()?;
         if self == Self::Systemd {
-            disk::write_atomic(Path::new(UNIT_FILE), unit(&program)?.as_bytes())?;
-            fs::set_permissions(UNIT_FILE, Permissions::from_mode(0o644))?;
-            systemctl(&["daemon-reload"])?;
+            self.install()?;
             return systemctl(&["enable", "--now", UNIT]);
         }
         if state.is_running() {
@@ -64,21 +81,38 @@ impl Service {
         disk::make_dir(&state.path().join("logs"))?;
         let path = state.path().join(BACKGROUND_LOG);
         let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
-        let mut command = Command::new(program);
+        let mut command = Command::new(isthmus_binary()?);
         command.args(["host", "serve", "--state-dir"]).arg(state.path()).current_dir("/");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         command.spawn().map(drop).context("cannot start the background process")
     }
 
-    /// Stops the cluster if it runs.
+    /// Restarts the cluster, and waits until it takes commands. The caller has to outlive the loss of its terminal.
+    pub async fn restart(self, state: &StateDir) -> Result<()> {
+        if self.is_installed() {
+            systemctl(&["restart", UNIT])?;
+        } else {
+            self.stop(state).await?;
+            self.start(state)?;
+        }
+        wait_until(|| state.is_running())
+            .await
+            .with_context(|| format!("the cluster does not start; see {}", self.log(state)))
+    }
+
+    /// Stops the cluster if it runs. The programs of `isthmus run` wait for its next start.
     pub async fn stop(self, state: &StateDir) -> Result<()> {
         if self.is_installed() {
             systemctl(&["stop", UNIT])?;
         }
-        if state.is_running() {
-            stop_mesh(state).await?;
-        }
-        Ok(())
+        let Ok(socket) = UnixStream::connect(state.socket()).await else { return Ok(()) };
+        let pid = socket.peer_cred()?.pid().and_then(Pid::from_raw);
+        let pid = pid.context("the cluster runs in another container; stop it there")?;
+        kill_process(pid, Signal::TERM).context("cannot stop the cluster")?;
+        // The lock is held until the last process has ended.
+        wait_until(|| state.lock().is_ok())
+            .await
+            .with_context(|| format!("the cluster does not stop; see {}", self.log(state)))
     }
 
     /// Removes the unit of a stopped cluster.
@@ -104,6 +138,15 @@ impl Service {
     }
 }
 
+async fn wait_until(holds: impl Fn() -> bool) -> Option<()> {
+    let held = async {
+        while !holds() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    timeout(TIMEOUT, held).await.ok()
+}
+
 /// Returns the unit. Its sandbox hides home and temporary directories, and systemd expands `%` and `$` in a path.
 fn unit(program: &Path) -> Result<String> {
     let path = program.to_string_lossy();
@@ -117,7 +160,8 @@ fn unit(program: &Path) -> Result<String> {
 }
 
 fn systemctl(arguments: &[&str]) -> Result<()> {
-    let output = Command::new("systemctl").args(arguments).output().context("cannot run systemctl")?;
+    // In a group of its own, it gets no SIGHUP when the terminal is lost.
+    let output = Command::new("systemctl").args(arguments).process_group(0).output().context("cannot run systemctl")?;
     let reason = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "`systemctl {}` failed: {}", arguments.join(" "), reason.trim());
     Ok(())

@@ -4,12 +4,18 @@ use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, bail};
 use isthmus_args::HostStartArgs;
-use isthmus_localmesh::{mesh::wait_for_free_addresses, plan::Plan, state::StateDir};
+use isthmus_localmesh::{
+    host::{Change, Changed},
+    mesh::wait_for_free_addresses,
+    plan::Plan,
+    state::StateDir,
+};
 use isthmus_output::{OutputArgs, stderr, stdout};
+use isthmus_runtime::users::current_user_id;
 use serde_json::json;
 
-use super::{membership, readiness, service::Service, settings};
-use crate::{shutdown::ShutdownSignal, tokens};
+use super::{membership, preparation, readiness, service::Service, settings};
+use crate::{local::isthmus_binary, shutdown::ShutdownSignal, tokens};
 
 /// Runs `isthmus host start`.
 pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
@@ -18,9 +24,9 @@ pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
     let service = Service::detect(state);
     service.check()?;
     let mut stop = ShutdownSignal::listen()?;
-    if state.has_mesh() {
-        let plan = settings::changed_plan(&state.host_plan()?, args, token)?;
-        change(state, service, &plan).await?;
+    let is_running = state.is_running();
+    let plan = if state.has_mesh() {
+        settings::changed_plan(&state.host_plan()?, args, token)?
     } else {
         let plan = settings::new_plan(args, token)?;
         stderr::write_line(match token {
@@ -28,10 +34,19 @@ pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
             None => format!("starting mesh {}", plan.mesh),
         });
         membership::create(state, &plan, token, &mut stop).await?;
-    }
-    let plan = state.host_plan()?;
+        plan
+    };
     let (cluster, _) = plan.host_cluster()?;
-    service.start(state).context("the cluster is a member, but does not run; repeat `isthmus host start`")?;
+    if current_user_id() == 0 {
+        preparation::prepare();
+    }
+    let changed = if is_running {
+        change(state, service, &plan, &mut stop).await?
+    } else {
+        store(state, &plan)?;
+        service.start(state).context("the cluster is a member, but does not run; repeat `isthmus host start`")?;
+        Changed::default()
+    };
     let ready = async {
         if token.is_some() {
             tokio::select! {
@@ -39,33 +54,61 @@ pub async fn run(state: &StateDir, args: &HostStartArgs) -> Result<()> {
                 error = readiness::crash_loop(state) => return Err(error),
             }
         }
-        readiness::wait_until_ready(state, service, cluster).await
+        readiness::wait_until_ready(state, service, cluster).await?;
+        if readiness::is_copy(cluster).await {
+            bail!(
+                "this machine is a copy of {}, and stays out of the mesh because the original runs; run `isthmus host \
+                 leave` here, which does not affect the original, and join with a new token",
+                cluster.name
+            );
+        }
+        Ok(())
     };
     tokio::select! {
         ready = ready => ready?,
         () = stop.received() => bail!("interrupted; the cluster keeps starting, as `isthmus status` shows"),
     }
-    print(state, &plan, service, args.output)
+    print(state, &plan, service, &changed, args.output)
 }
 
-/// Stops the cluster and stores the plan, if that differs from the stored one.
-async fn change(state: &StateDir, service: Service, plan: &Plan) -> Result<()> {
+/// Has the running cluster take the plan's settings and this program.
+async fn change(state: &StateDir, service: Service, plan: &Plan, stop: &mut ShutdownSignal) -> Result<Changed> {
+    let earlier = state.host_plan()?;
+    let (_, from) = earlier.host_cluster()?;
+    let (_, to) = plan.host_cluster()?;
+    let binary = isthmus_binary()?;
+    let request = || Change::new(from.clone(), to.clone(), binary.clone()).request(state);
+    if from != to {
+        stderr::write_line("trying the new settings; the cluster goes back by itself if it does not work with them");
+    }
+    let changed = tokio::select! {
+        changed = request() => changed?,
+        () = stop.received() => bail!("interrupted; the change goes on, and {} has its outcome", service.log(state)),
+    };
+    // The unit names this program only once the cluster has not refused it.
+    service.install()?;
+    if let Some(changed) = changed {
+        return Ok(changed);
+    }
+    // No signal ends the command from here on, because the restart may take its terminal.
+    stderr::write_line("restarting the cluster, because its release cannot hand its connections over");
+    service.restart(state).await?;
+    request().await?.context("the service still runs an earlier release; see `systemctl cat isthmus`")
+}
+
+/// Stores the plan of a stopped cluster, if that differs from the stored one.
+fn store(state: &StateDir, plan: &Plan) -> Result<()> {
     if state.host_plan()?.host == plan.host {
         return Ok(());
     }
-    stderr::write_line("restarting the cluster with the new settings");
-    service.stop(state).await?;
-    if let Err(error) = wait_for_free_addresses(plan) {
-        service.start(state)?;
-        return Err(error.context("the cluster keeps its earlier settings"));
-    }
+    wait_for_free_addresses(plan).context("the cluster stays stopped, and keeps its earlier settings")?;
     state.record_plan(plan)?;
     // The service has a user of its own, which has to read what root has written.
     let directory = std::fs::metadata(state.path())?;
     Ok(std::os::unix::fs::lchown(state.path().join("mesh.json"), Some(directory.uid()), None)?)
 }
 
-fn print(state: &StateDir, plan: &Plan, service: Service, output: OutputArgs) -> Result<()> {
+fn print(state: &StateDir, plan: &Plan, service: Service, changed: &Changed, output: OutputArgs) -> Result<()> {
     let (cluster, host) = plan.host_cluster()?;
     let config_dir = state.config_dir(&cluster.name);
     if let Service::Background { missing } = service {
@@ -73,11 +116,19 @@ fn print(state: &StateDir, plan: &Plan, service: Service, output: OutputArgs) ->
             "no service is installed, because that needs {missing}; after a reboot, run `isthmus host start` again"
         ));
     }
+    for sidecar in &changed.outdated_sidecars {
+        stderr::write_line(format_args!(
+            "{sidecar} runs the earlier program until its connections have ended; `isthmus cluster restart {} --only \
+             {sidecar}` replaces it now",
+            cluster.name
+        ));
+    }
     if !output.is_table() {
         stdout::write_line(output.document(&json!({
             "cluster": cluster.name, "mesh": plan.mesh, "vote": host.vote, "transit": host.transit,
             "advertise": host.advertise.as_ref().map(ToString::to_string),
             "state_dir": state.path(), "config_dir": config_dir, "systemd": service == Service::Systemd,
+            "outdated_sidecars": changed.outdated_sidecars,
         }))?);
         return Ok(());
     }

@@ -20,6 +20,8 @@ pub(super) fn adapt(host: &HostPlan, role: Role, config: &mut Map<String, Value>
             config.remove("timing");
         }
         Role::Gateway => {
+            // There is no second gateway to which streams could move. They wait for the next process of this gateway.
+            config.insert("drain_deadline_seconds".into(), json!(1));
             config.insert("transit".into(), json!(host.transit));
             config.insert("listen".into(), json!(host.advertise.as_ref().map(|public| public.listen_address())));
         }
