@@ -6,11 +6,15 @@
 //! | `membership` | starts or joins a mesh, before anything is installed |
 //! | `service` | runs the cluster under systemd, or in the background |
 //! | `readiness` | waits until the cluster works, or says why it will not |
+//! | `preparation` | the settings of the kernel |
+//! | `removal` | deletes the state, and keeps the user's files |
 //! | `start`, `serve`, `leave` | the commands of these names |
 
 mod leave;
 mod membership;
+mod preparation;
 mod readiness;
+mod removal;
 mod serve;
 mod service;
 mod settings;
@@ -19,6 +23,8 @@ mod start;
 use anyhow::Result;
 use isthmus_args::HostCommand;
 use isthmus_localmesh::state::StateDir;
+
+pub use self::preparation::run as prepare;
 
 /// Runs a subcommand of `isthmus host`.
 pub async fn run(state: &StateDir, command: HostCommand) -> Result<()> {
