@@ -89,7 +89,7 @@ impl Command {
                 ask(*confirm, format!("End the old generations on {node}, and reset their connections?"))
             }
             Self::Host(HostCommand::Leave { confirm, .. }) => {
-                ask(*confirm, "Leave the mesh, and delete the keys and the configuration of this cluster?".into())
+                ask(*confirm, "Leave the mesh, and delete the keys of this cluster?".into())
             }
             Self::Host(HostCommand::Start(_) | HostCommand::Stop | HostCommand::Serve)
             | Self::Expose(_)

@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Creates the cluster's state, and joins the token's mesh or starts a new one. A failure leaves no files.
 pub async fn create(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: &mut ShutdownSignal) -> Result<()> {
-    // `isthmus host leave` deletes the whole directory, and the lock accepts any directory that has a file of its name.
+    // `isthmus host leave` deletes or moves the whole directory, and the lock accepts any directory that has a file of its name.
     let mut entries = fs::read_dir(state.path()).into_iter().flatten().flatten();
     ensure!(
         entries.all(|entry| entry.file_name() == "lock"),
