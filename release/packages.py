@@ -9,7 +9,7 @@ from pathlib import Path
 import elf
 import tree
 from binaries import Binaries
-from checkout import Release
+from checkout import ROOT, Release
 from commands import ReleaseError, run
 from debian import DPKG_DEB
 from tree import File, Tree
@@ -48,14 +48,6 @@ Description: service mesh across clusters that share no private keys
  The command isthmus installs and operates the mesh on Kubernetes, and runs
  a mesh of several clusters on this machine. It also contains the mesh's
  components. The package starts no service; `isthmus host start` installs one.
-"""
-# The scripts act only on a machine where `isthmus host start` has installed the service.
-SCRIPT = """\
-#!/bin/sh
-set -e
-if [ "$1" = {action} ] && [ -z "${{DPKG_ROOT:-}}" ] && [ -d /run/systemd/system ] && [ -f /etc/systemd/system/isthmus.service ]; then
-    systemctl {verb} isthmus.service || true
-fi
 """
 
 
@@ -117,6 +109,7 @@ def write_debian_package(release: Release, binaries: Binaries, manual: Manual, d
         b"Isthmus is under the Apache License 2.0: see /usr/share/common-licenses/Apache-2.0.\n"
         b"The licences of the software that it contains are in /usr/share/doc/isthmus/THIRD-PARTY-NOTICES.\n"
     )
+    files["usr/share/isthmus/apparmor/isthmus"] = File((ROOT / "deploy/apparmor/isthmus").read_bytes())
     # For dpkg, 1.0.0~rc.1 is older than 1.0.0, but 1.0.0-rc.1 is newer.
     version = release.version.replace("-", "~")
     changelog = CHANGELOG.format(version=version, commit=release.commit, date=formatdate(release.epoch))
@@ -131,8 +124,8 @@ def write_debian_package(release: Release, binaries: Binaries, manual: Manual, d
     sums = [f"{hashlib.md5(content, usedforsecurity=False).hexdigest()}  {name}\n" for name, content in contents.items()]
     files["DEBIAN/control"] = File(control.encode())
     files["DEBIAN/md5sums"] = File("".join(sums).encode())
-    files["DEBIAN/postinst"] = File(SCRIPT.format(action="configure", verb="try-restart").encode(), 0o755)
-    files["DEBIAN/prerm"] = File(SCRIPT.format(action="remove", verb="stop").encode(), 0o755)
+    for name in ("postinst", "prerm", "postrm"):
+        files[f"DEBIAN/{name}"] = File((ROOT / "release/debian-scripts" / name).read_bytes(), 0o755)
     root = binaries.folder / "package"
     tree.write(files, root)
     options = ["--root-owner-group", "-Zgzip", f"-z{release.gzip_level}"]
