@@ -129,6 +129,13 @@ pub async fn ready_endpoints(cluster: &ClusterPlan, service: &ServiceName) -> Ve
     rows.filter(|row| ["ready", "usable"].contains(&row.state.as_str())).collect()
 }
 
+/// Returns the Services and the imports that a cluster knows.
+pub async fn services(cluster: &ClusterPlan) -> Vec<ServiceName> {
+    let rows = fetch_rows(cluster, "/api/services").await;
+    let names = rows.iter().filter_map(|row| row.get("service")?.as_str()?.split_once('/'));
+    names.filter_map(|(namespace, name)| ServiceName::new(namespace, name).ok()).collect()
+}
+
 pub(crate) async fn config_errors(cluster: &ClusterPlan) -> Vec<String> {
     let files = fetch_rows(cluster, "/api/config").await;
     let errors = files.iter().filter_map(|file| file.get("errors")?.as_array()).flatten();

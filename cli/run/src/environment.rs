@@ -1,10 +1,15 @@
 //! The variables that the program gets beside those that it inherits.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use isthmus_localmesh::plan::workload_spec::AddedWorkload;
-use isthmus_mesh::ports;
+use isthmus_mesh::{name::ServiceName, ports};
 use isthmus_runtime::dns::zone;
+
+use crate::namespace::search_domain;
+
+/// So many short names fit into the 128 KiB that Linux allows for a variable.
+const MAX_SHORT_NAMES: usize = 900;
 
 pub(crate) type Variable = (&'static str, String);
 
@@ -23,16 +28,38 @@ pub(crate) fn of_workload(workload: &AddedWorkload, pid: i32) -> Vec<Variable> {
     ]
 }
 
+/// Puts the mesh first in `LOCALDOMAIN`, which takes the place of the search domains in `resolv.conf`.
+pub(crate) fn search_mesh_first(
+    namespace: &str,
+    default: Option<String>,
+    inherited: impl Fn(&str) -> Option<String>,
+) -> Option<Variable> {
+    let extended = inherited("LOCALDOMAIN").map(|domains| format!("{} {domains}", search_domain(namespace)));
+    Some(("LOCALDOMAIN", extended.or(default)?))
+}
+
+pub(crate) fn has_proxy(inherited: impl Fn(&str) -> Option<String>) -> bool {
+    ["http_proxy", "https_proxy", "all_proxy"].iter().any(|name| in_any_case(&inherited, name).is_some())
+}
+
 /// Keeps the names of the mesh away from a proxy that the user has set, because that proxy cannot resolve them.
-pub(crate) fn bypass_proxy(inherited: impl Fn(&str) -> Option<String>) -> Vec<Variable> {
-    let has_proxy =
-        ["http_proxy", "https_proxy", "all_proxy"].iter().any(|name| in_any_case(&inherited, name).is_some());
+pub(crate) fn bypass_proxy(
+    namespace: &str,
+    services: &[ServiceName],
+    inherited: impl Fn(&str) -> Option<String>,
+) -> Vec<Variable> {
     let exceptions = in_any_case(&inherited, "no_proxy");
     // The asterisk stands for all hosts only if it is alone.
-    if !has_proxy || exceptions.as_deref() == Some("*") {
+    if !has_proxy(&inherited) || exceptions.as_deref() == Some("*") {
         return vec![];
     }
-    no_proxy(exceptions.into_iter().chain(zone::domains().iter().map(|domain| format!(".{domain}"))).collect())
+    let domains = zone::domains().into_iter().chain(["svc"]).map(|domain| format!(".{domain}"));
+    // `no_proxy` has no pattern for names without a domain, so each one is listed.
+    let services = BTreeSet::from_iter(services);
+    let neighbours = services.iter().filter(|service| service.namespace() == namespace);
+    let bare = neighbours.map(|service| service.name().to_owned());
+    let qualified = services.iter().map(|service| format!("{}.{}", service.name(), service.namespace()));
+    no_proxy(exceptions.into_iter().chain(domains).chain(bare.chain(qualified).take(MAX_SHORT_NAMES)).collect())
 }
 
 /// Sends the plain HTTP of a program without namespaces to its sidecar. HTTPS keeps its way.
@@ -78,11 +105,13 @@ mod tests {
 
     #[test]
     fn an_inherited_proxy_gets_no_names_of_the_mesh() {
+        let services = ["shop/db", "bank/api", "shop/db"].map(|name| name.parse().unwrap());
         assert_eq!(
-            bypass_proxy(with_exceptions("a.example"))[0].1,
-            "a.example,.svc.cluster.local,.svc.clusterset.local"
+            bypass_proxy("shop", &services, with_exceptions("a.example"))[0].1,
+            "a.example,.svc.cluster.local,.svc.clusterset.local,.svc,db,api.bank,db.shop"
         );
-        assert!(bypass_proxy(with_exceptions("*")).is_empty() && bypass_proxy(|_| None).is_empty());
+        assert!(bypass_proxy("shop", &services, with_exceptions("*")).is_empty());
+        assert!(bypass_proxy("shop", &services, |_| None).is_empty());
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use isthmus_localmesh::{
     lease::LeaseRequest,
     plan::workload_spec::{AddedWorkload, PortForward},
+    stop::StopSettings,
 };
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,18 @@ pub(crate) struct Orphan {
     pub(crate) name: String,
     pub(crate) pid: i32,
     pub(crate) descendants: Descendants,
+    #[serde(default)]
+    pub(crate) stop: StopSettings,
+}
+
+/// How the program is connected to the mesh.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Mode {
+    Namespaces,
+    /// It runs in the machine's network, and the relay translates its ports.
+    Translation,
+    /// It shares the machine's ports, and has only `http_proxy` and forwarded ports.
+    ProxyOnly,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -31,7 +44,11 @@ pub(crate) struct Request {
     pub(crate) forwards: Vec<PortForward>,
     /// The process that becomes the program.
     pub(crate) pid: i32,
-    pub(crate) use_namespaces: bool,
+    pub(crate) mode: Mode,
+    /// The program's user, if that is not the relay's user.
+    pub(crate) user: Option<u32>,
+    #[serde(default)]
+    pub(crate) stop: StopSettings,
 }
 
 #[derive(Serialize, Deserialize)]

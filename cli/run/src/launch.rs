@@ -4,24 +4,33 @@
 use std::{
     ffi::OsStr,
     io::{BufRead, BufReader, ErrorKind, IsTerminal},
-    os::unix::process::CommandExt,
+    os::{
+        fd::OwnedFd,
+        unix::{net::UnixStream, process::CommandExt},
+    },
     path::Path,
     process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use isthmus_args::RunArgs;
+use isthmus_args::{RunArgs, RunOptions};
 use isthmus_localmesh::{
+    collector,
     lease::LeaseRequest,
     plan::workload_spec::{AddedWorkload, MAX_NAME_LENGTH, WorkloadSpec},
     state::StateDir,
 };
 use isthmus_mesh::name::ServiceName;
 use isthmus_output::stderr;
+use isthmus_runtime::users::current_user_id;
 
 use crate::{
-    environment,
-    handshake::{Reply, Request, Task},
+    account::Account,
+    apparmor,
+    environment::{self, Variable},
+    handshake::{Mode, Reply, Request, Task},
+    namespace::search_list,
+    translation,
 };
 
 /// The exit codes of shells for a program that is missing, and for a program that cannot be executed.
@@ -33,50 +42,119 @@ const NOT_EXECUTABLE: i32 = 126;
 /// # Errors
 /// It returns only with an error: if no mesh runs, or if the mesh refuses the workload.
 pub fn launch(state: &StateDir, args: &RunArgs) -> Result<()> {
+    launch_with(state, args, &RunOptions::default())
+}
+
+/// Runs `isthmus run` with its later options.
+///
+/// # Errors
+/// As [`launch`].
+pub fn launch_with(state: &StateDir, args: &RunArgs, options: &RunOptions) -> Result<()> {
     let (program, arguments) = args.command.split_first().context("no program is given")?;
     ensure!(state.is_running(), state.not_running());
+    let account = options.user.as_deref().map(Account::find).transpose()?;
+    let user = account.as_ref().map(|account| account.user).filter(|user| *user != current_user_id());
     let mut request = Request {
         state_dir: state.path().into(),
-        lease: lease_request(state, args, program)?,
+        lease: lease_request(state, args, program, user)?,
+        user,
         forwards: args.forward.clone(),
         pid: rustix::process::getpid().as_raw_pid(),
-        use_namespaces: !args.no_namespaces,
+        mode: if args.no_namespaces { Mode::ProxyOnly } else { Mode::Namespaces },
+        stop: options.stop(),
     };
-    let mut reply = start_relay(&request)?;
+    let (mut reply, mut relay) = start_relay(&request)?;
     // A process cannot leave a user namespace, so the second attempt needs a new relay.
     if let Reply::NoNamespaces(reason) = &reply {
-        stderr::write_line(format_args!(
-            "isthmus: {reason}. So the program shares the ports of the machine, and reaches the mesh only through the \
-             variable http_proxy and the ports of --forward."
-        ));
-        request.use_namespaces = false;
-        reply = start_relay(&request)?;
+        request.mode = fall_back(reason, user);
+        (reply, relay) = start_relay(&request)?;
     }
     let (workload, namespaces) = match reply {
         Reply::Ready { workload, namespaces } => (workload, namespaces),
         Reply::NoNamespaces(reason) | Reply::Failed(reason) => bail!(reason),
     };
+    let keeps_own_proxy = request.mode == Mode::Namespaces && environment::has_proxy(inherited);
+    let services = if keeps_own_proxy { known_services(state, &workload)? } else { vec![] };
     if let Some(namespaces) = &namespaces {
         namespaces.enter().context("cannot enter the namespaces of the program; try --no-namespaces")?;
     }
     if std::io::stderr().is_terminal() {
         announce(&workload)?;
     }
-    let inherited = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let proxies = match namespaces {
-        Some(_) => environment::bypass_proxy(inherited),
-        None => environment::use_sidecar_as_proxy(workload.address, inherited),
+    let mut command = Command::new(program);
+    command.args(arguments).envs(environment::of_workload(&workload, request.pid));
+    command.envs(network_variables(request.mode, &workload, &services));
+    if let Some(account) = &account {
+        account.assume(&mut command)?;
+    }
+    let error = match request.mode {
+        Mode::Translation => translation::exec(&mut command, relay)?,
+        Mode::Namespaces | Mode::ProxyOnly => command.exec(),
     };
-    let error = Command::new(program)
-        .args(arguments)
-        .envs(environment::of_workload(&workload, request.pid))
-        .envs(proxies)
-        .exec();
     stderr::write_line(format_args!("isthmus: cannot run {}: {error}", program.display()));
     std::process::exit(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE })
 }
 
-fn lease_request(state: &StateDir, args: &RunArgs, program: &OsStr) -> Result<LeaseRequest> {
+/// Chooses the best mode that needs no namespaces, and says what that means for the program.
+fn fall_back(reason: &str, user: Option<u32>) -> Mode {
+    // Root in a container may not read the memory of another user's process.
+    let translation = if user.is_some() {
+        Err(anyhow::anyhow!("ports are not translated with --user"))
+    } else {
+        translation::check()
+    };
+    let mode = match translation {
+        Ok(()) => {
+            stderr::write_line(format_args!(
+                "isthmus: {reason}. So the program runs in the machine's network, with translated ports."
+            ));
+            Mode::Translation
+        }
+        Err(error) => {
+            stderr::write_line(format_args!(
+                "isthmus: {reason}, and {error:#}. So the program shares the ports of the machine, and reaches the mesh \
+                 only through the variable http_proxy and the ports of --forward."
+            ));
+            Mode::ProxyOnly
+        }
+    };
+    if let Some(remedy) = apparmor::remedy() {
+        stderr::write_line(format_args!("isthmus: this AppArmor profile allows namespaces: {remedy}"));
+    }
+    mode
+}
+
+fn inherited(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn network_variables(mode: Mode, workload: &AddedWorkload, services: &[ServiceName]) -> Vec<Variable> {
+    let namespace = &workload.spec.namespace;
+    let mut variables = match mode {
+        Mode::Namespaces => environment::bypass_proxy(namespace, services, inherited),
+        // Translation does not reach every resolver, so HTTP does not depend on it.
+        Mode::Translation | Mode::ProxyOnly => environment::use_sidecar_as_proxy(workload.address, inherited),
+    };
+    variables.extend(match mode {
+        Mode::Namespaces => environment::search_mesh_first(namespace, None, inherited),
+        Mode::Translation => environment::search_mesh_first(namespace, search_list(namespace), inherited),
+        Mode::ProxyOnly => None,
+    });
+    variables
+}
+
+/// Returns the services of the workload's cluster, and those of the programs that are just starting.
+fn known_services(state: &StateDir, workload: &AddedWorkload) -> Result<Vec<ServiceName>> {
+    let plan = state.initial_plan()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut services = runtime.block_on(collector::services(plan.find_cluster(workload.spec.cluster.as_str())?));
+    for server in state.added_workloads()?.iter().filter(|added| !added.spec.ports.is_empty()) {
+        services.push(ServiceName::new(&server.spec.namespace, &server.spec.name)?);
+    }
+    Ok(services)
+}
+
+fn lease_request(state: &StateDir, args: &RunArgs, program: &OsStr, user: Option<u32>) -> Result<LeaseRequest> {
     let cluster = match &args.cluster {
         Some(cluster) => cluster.clone(),
         None => state.initial_plan()?.clusters.first().context("the mesh has no clusters")?.name.clone(),
@@ -92,6 +170,8 @@ fn lease_request(state: &StateDir, args: &RunArgs, program: &OsStr) -> Result<Le
         labels: args.label.iter().cloned().collect(),
         ports: args.port.clone(),
         export: args.export,
+        // Without namespaces, the program itself connects to the sidecar.
+        sidecar: user.iter().map(|user| ("application_users".into(), [user.to_string()].into())).collect(),
         ..WorkloadSpec::new(cluster, &name)
     };
     spec.check()?;
@@ -109,21 +189,24 @@ fn default_name(program: &OsStr) -> String {
     }
 }
 
-fn start_relay(request: &Request) -> Result<Reply> {
+/// Returns the reply of a new relay, and the socket that is its standard output.
+fn start_relay(request: &Request) -> Result<(Reply, UnixStream)> {
+    let (relay, output) = UnixStream::pair()?;
     // The shell exits at once, so the relay is no child of the program, which may wait for all its children.
     let mut shell = Command::new("/bin/sh")
         .args(["-c", r#""$0" run-relay "$1" &"#])
         .arg(std::env::current_exe().context("cannot find the path of this program")?)
         .arg(serde_json::to_string(&Task::Serve(request.clone()))?)
         .stdin(Stdio::null())
-        .stdout(Stdio::piped())
+        .stdout(OwnedFd::from(output))
         .spawn()
         .context("cannot start the relay with /bin/sh")?;
     let mut line = String::new();
-    BufReader::new(shell.stdout.take().context("the relay has no output")?).read_line(&mut line)?;
+    BufReader::new(&relay).read_line(&mut line)?;
     // It fails only if the caller ignores SIGCHLD, and then the kernel has reaped the shell.
     let _ = shell.wait();
-    serde_json::from_str(&line).ok().context("the relay ended before the program could start")
+    let reply = serde_json::from_str(&line).ok().context("the relay ended before the program could start")?;
+    Ok((reply, relay))
 }
 
 fn announce(workload: &AddedWorkload) -> Result<()> {

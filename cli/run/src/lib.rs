@@ -9,20 +9,32 @@
 //! | `relay` | the relay, from its start to its end |
 //! | `handshake` | what the two tell each other |
 //! | `namespace` | creates and enters the namespaces |
+//! | `account` | the user of `--user` |
+//! | `apparmor` | the remedy where AppArmor forbids namespaces |
+//! | `translation`, `moved_ports` | what takes the place of forbidden namespaces |
+//! | `sys` | the system calls that need unsafe code |
 //! | `inbound` | connects the sidecar to the program |
 //! | `outbound` | the program's connections, datagrams and DNS queries |
 //! | `environment` | the program's variables |
 //! | `processes` | ends what the program has started |
 //! | `watchdog` | ends the program if the relay is killed |
 
+mod account;
+mod apparmor;
 mod environment;
 mod handshake;
 mod inbound;
 mod launch;
+mod moved_ports;
 mod namespace;
 mod outbound;
 mod processes;
 mod relay;
+mod sys;
+mod translation;
 mod watchdog;
 
-pub use self::{launch::launch, relay::relay};
+pub use self::{
+    launch::{launch, launch_with},
+    relay::relay,
+};

@@ -42,7 +42,7 @@ impl Watchdog {
 pub(crate) async fn end(orphan: &Orphan) {
     if let Ok(program) = Program::watch(orphan.pid) {
         stderr::write_line(format_args!("isthmus: ending {}, because its relay was killed", orphan.name));
-        program.end().await;
+        program.end(orphan.stop).await;
     }
-    orphan.descendants.end().await;
+    orphan.descendants.end(orphan.stop).await;
 }
