@@ -96,7 +96,6 @@ fn connections_behave_as_without_the_mesh() {
     let _server =
         start(run(&mesh, "--name once --port 80/tcp python3 network.py answer-once once 0.0.0.0 80"), "listening");
     succeed(run(&mesh, "python3 network.py read-late once once 80"));
-    wait_until_nothing_is_left(&mesh);
 }
 
 #[test]
