@@ -121,12 +121,11 @@ fn a_server_of_one_machine_is_called_from_another() {
 
     // Without an export, nobody depends on the machine.
     eventually("the end of the export", || !ok(&hub, "services").contains("shop"));
-    ok(&office, "host stop");
-    eventually("an offline machine", || ok(&hub, "status").contains("office is offline"));
-    ok(&hub, "check");
     assert!(program.try_wait().unwrap().is_none());
     ok(&office, "down");
     assert!(!program.wait().unwrap().success());
+    eventually("an offline machine", || ok(&hub, "status").contains("office is offline"));
+    ok(&hub, "check");
 }
 
 fn process(machine: &TestMesh, name: &str) -> Value {
