@@ -29,6 +29,8 @@ fn follow(commands: &str, as_user: &[&str]) -> String {
     for tool in ["nft", "iptables", "ip"] {
         symlink("/bin/false", programs.join(tool)).unwrap();
     }
+    // Beside other tests, a server may need longer to start than a first call waits for it.
+    fs::write(clone.path().join(".curlrc"), "fail\nretry 6\nretry-all-errors\n").unwrap();
     symlink("/bin/true", clone.path().join("test.sh")).unwrap();
     symlink(Path::new(REPOSITORY).join("deploy"), clone.path().join("deploy")).unwrap();
 
@@ -38,7 +40,6 @@ fn follow(commands: &str, as_user: &[&str]) -> String {
     shell.current_dir(clone.path()).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
     shell.env("HOME", clone.path()).env("TMPDIR", clone.path());
     let output = succeed(shell);
-    // curl succeeds with any status, so its pages are counted.
     assert_eq!(output.matches("<title>Directory listing").count(), 2, "{output}");
     assert_eq!(output.matches("ending shop, because the mesh").count(), 2, "{output}");
     output
