@@ -66,7 +66,7 @@ pub enum Command {
     /// The hop from its sidecar to the server is plaintext. Repeat the command to change the settings. Without a name,
     /// it lists the exposed servers.
     Expose(ExposeArgs),
-    /// Open ports on 127.0.0.1 that lead to services of the mesh.
+    /// Open local ports that lead to services of the mesh.
     ///
     /// The ports stay until --remove, also after a reboot. Without a name, it lists them.
     Forward(ForwardArgs),
