@@ -104,10 +104,6 @@ mod tests {
     fn closed_clients_have_their_stamp_while_the_table_exists() {
         const IS_ISOLATED: &str = "ISTHMUS_TEST_HAS_OWN_NETWORK";
         if std::env::var_os(IS_ISOLATED).is_none() {
-            let trial = Command::new("unshare").args(["--net", "--setuid", "2147483649", "true"]).output();
-            if !trial.is_ok_and(|output| output.status.success()) {
-                return eprintln!("skipped: this test needs the machine's root");
-            }
             let mut again = Command::new("unshare");
             again.arg("--net").arg(std::env::current_exe().unwrap()).arg("closed_clients_have_their_stamp");
             return assert!(again.env(IS_ISOLATED, "1").status().unwrap().success());
