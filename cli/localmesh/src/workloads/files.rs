@@ -23,6 +23,7 @@ use crate::{
 /// Lists the workloads for other commands, for the next start, and for Prometheus.
 pub(super) fn record(plan: &Plan, state: &StateDir, workloads: &[AddedWorkload]) -> Result<()> {
     state.record_added_workloads(workloads)?;
+    super::unbound_services::write(plan, state, workloads)?;
     let config = prometheus::build(&plan.clone().with_added(workloads));
     config_files::write_yaml(&state.path().join(prometheus::CONFIG_FILE), &config)
 }
