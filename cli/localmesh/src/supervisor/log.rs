@@ -2,7 +2,8 @@
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
-    io::{self, Read, Seek, SeekFrom},
+    io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::FileExt,
     path::Path,
     time::Duration,
 };
@@ -15,10 +16,20 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir)?;
     }
-    let file = OpenOptions::new().create(true).append(true).open(path)?;
+    let file = OpenOptions::new().create(true).read(true).append(true).open(path)?;
+    // A full disk must not keep the process from starting.
+    let _ = finish_line(&file);
     // The lock lasts until the last process that inherits the file has ended. Without locks, nobody is waited for.
     let _ = file.try_lock_shared();
     Ok(file)
+}
+
+/// Ends the last line of the previous run, so that this run begins a line of its own.
+fn finish_line(mut file: &File) -> io::Result<()> {
+    let Some(last) = file.metadata()?.len().checked_sub(1) else { return Ok(()) };
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, last)?;
+    if byte == *b"\n" { Ok(()) } else { file.write_all(b"\n") }
 }
 
 /// Returns when no process has the log as its output. A program's relay and descendants are no children of the

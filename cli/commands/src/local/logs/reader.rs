@@ -10,6 +10,8 @@ use std::{
 /// A longer line is returned in parts.
 const MAX_LINE_BYTES: u64 = 1 << 20;
 const BLOCK_BYTES: u64 = 64 << 10;
+/// A line that has not grown in so many reads is returned unfinished. It may be the last line of an ended program.
+const MAX_IDLE_READS: u8 = 10;
 
 pub(super) struct LogReader {
     file: BufReader<File>,
@@ -17,6 +19,7 @@ pub(super) struct LogReader {
     /// Reading pauses here, so that a busy log does not hide the others.
     end: u64,
     line: Vec<u8>,
+    idle_reads: u8,
 }
 
 impl LogReader {
@@ -25,7 +28,7 @@ impl LogReader {
         let end = file.metadata()?.len();
         let position = tail.map_or(Ok(0), |lines| start_of_tail(&file, end, lines))?;
         file.seek(SeekFrom::Start(position))?;
-        Ok(Self { file: BufReader::new(file), position, end, line: vec![] })
+        Ok(Self { file: BufReader::new(file), position, end, line: vec![], idle_reads: 0 })
     }
 
     /// Takes note of what was written meanwhile.
@@ -39,13 +42,14 @@ impl LogReader {
         Ok(())
     }
 
-    /// Returns the next line. An unfinished line is kept back if the caller `follows` the log.
+    /// Returns the next line. An unfinished line is kept back for a while if the caller `follows` the log.
     pub(super) fn next_line(&mut self, follows: bool) -> io::Result<Option<String>> {
         let room = MAX_LINE_BYTES - self.line.len() as u64;
         let limit = room.min(self.end.saturating_sub(self.position));
         let length = (&mut self.file).take(limit).read_until(b'\n', &mut self.line)? as u64;
         self.position += length;
-        let is_finished = self.line.ends_with(b"\n") || length == room;
+        self.idle_reads = if length == 0 { self.idle_reads.saturating_add(1) } else { 0 };
+        let is_finished = self.line.ends_with(b"\n") || length == room || self.idle_reads >= MAX_IDLE_READS;
         if self.line.is_empty() || follows && !is_finished {
             return Ok(None);
         }
@@ -92,6 +96,14 @@ mod tests {
             let tail = |count| lines(&mut LogReader::open(log.path(), Some(count)).unwrap(), false).replace(&long, "b");
             assert_eq!([0, 1, 2, 9].map(tail), ["", "c", "b c", "a b c"]);
         }
+    }
+
+    #[test]
+    fn a_follower_gets_a_last_line_that_is_never_finished() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&log, "last words").unwrap();
+        let mut reader = LogReader::open(log.path(), None).unwrap();
+        assert_eq!(String::from_iter((0..3 * MAX_IDLE_READS).map(|_| lines(&mut reader, true))), "last words");
     }
 
     #[test]
