@@ -136,14 +136,18 @@ pub async fn services(cluster: &ClusterPlan) -> Vec<ServiceName> {
     names.filter_map(|(namespace, name)| ServiceName::new(namespace, name).ok()).collect()
 }
 
-pub(crate) async fn config_errors(cluster: &ClusterPlan) -> Vec<String> {
+async fn config_errors(cluster: &ClusterPlan) -> Vec<String> {
+    config_findings(cluster).await.iter().map(format_config_error).collect()
+}
+
+pub(crate) async fn config_findings(cluster: &ClusterPlan) -> Vec<Value> {
     let files = fetch_rows(cluster, "/api/config").await;
     let errors = files.iter().filter_map(|file| file.get("errors")?.as_array()).flatten();
-    errors.map(format_config_error).collect()
+    errors.cloned().collect()
 }
 
 /// Formats a configuration error as `file:line: field: reason`, without unknown parts.
-fn format_config_error(error: &Value) -> String {
+pub(crate) fn format_config_error(error: &Value) -> String {
     let line = error.get("line").and_then(Value::as_u64).filter(|line| *line > 0);
     let line = line.map_or_else(String::new, |line| format!(":{line}"));
     let field = Some(string_field(error, "field")).filter(|field| !field.is_empty());

@@ -7,6 +7,7 @@
 //! | `programs`, `deployment`, `reload` | the programs of a running mesh |
 
 mod command;
+mod config_check;
 mod deployment;
 mod explanations;
 mod format;

@@ -1,9 +1,8 @@
 //! `isthmus run` and `isthmus up -f`, with real programs.
 
+mod mesh_file;
 mod readme;
 mod translation;
-
-mod mesh_file;
 
 use std::{
     io::Write,

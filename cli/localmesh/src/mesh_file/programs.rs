@@ -14,12 +14,12 @@ use tokio::{
 };
 
 use super::{
-    MeshFile,
+    MeshFile, config_check,
     deployment::{Deployment, POLL_INTERVAL},
     program::{Program, Stage},
     reload::ReloadRequest,
 };
-use crate::{collector, status::ProcessState, supervisor::Supervisor, workloads::Workloads};
+use crate::{status::ProcessState, supervisor::Supervisor, workloads::Workloads};
 
 /// Control reads a changed folder within half of this time.
 const CONFIG_DELAY: Duration = Duration::from_secs(1);
@@ -86,13 +86,14 @@ impl Programs {
         let mut applied = self.begin_change().await;
         ensure!(file.clusters == applied.file.clusters, "the clusters have changed; run `isthmus down` first");
         let mut steps = vec![];
+        // The edit may remove a server together with its policy, which must hold for as long as that server answers.
+        applied.stop_outdated(&file, mesh, &mut steps).await?;
         if file.config != applied.file.config {
             steps.push("replacing the configuration".into());
             file.write_config(mesh.state)?;
             sleep(CONFIG_DELAY).await;
         }
         applied.file = file;
-        applied.stop_outdated(mesh, &mut steps).await?;
         self.start_waiting(&mut applied, mesh, |step| steps.push(step)).await?;
         Ok(steps.into())
     }
@@ -117,7 +118,7 @@ impl Programs {
             if applied.advance(mesh, &mut step).await?
                 && applied.has_settled(mesh.supervisor, *all_ready.get_or_insert_with(Instant::now))?
             {
-                return applied.check_config(mesh).await;
+                return config_check::check(&applied.file, mesh.plan).await;
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -149,23 +150,10 @@ impl Applied {
         self.deployments.iter().try_fold(true, |all, one| Ok(one.has_settled(supervisor, all_ready)? && all))
     }
 
-    /// A test must not pass without the policies that it was meant to have.
-    async fn check_config(&self, mesh: &Workloads<'_>) -> Result<()> {
-        if self.file.config.is_empty() {
-            return Ok(());
-        }
-        for cluster in &mesh.plan.clusters {
-            if let Some(error) = collector::config_errors(cluster).await.first() {
-                bail!("{} refuses its configuration: {error}", cluster.name);
-            }
-        }
-        Ok(())
-    }
-
     /// Makes the deployments those of the file. Programs that are unchanged and well go on, and the others are stopped.
-    async fn stop_outdated(&mut self, mesh: &Workloads<'_>, steps: &mut Vec<String>) -> Result<()> {
+    async fn stop_outdated(&mut self, file: &MeshFile, mesh: &Workloads<'_>, steps: &mut Vec<String>) -> Result<()> {
         let mut outdated = std::mem::take(&mut self.deployments);
-        for program in &self.file.programs {
+        for program in &file.programs {
             let goes_on = |old: &Deployment| {
                 // A new `depends_on` is no reason to interrupt a program, or to run a job again.
                 let old_program = Program { depends_on: program.depends_on.clone(), ..old.program.clone() };

@@ -1,0 +1,81 @@
+//! Checks that the clusters have accepted the files of `config`. A test must not pass without the policies that it was
+//! meant to have.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use serde_json::Value;
+
+use super::MeshFile;
+use crate::{
+    collector::{config_findings, format_config_error},
+    plan::Plan,
+};
+
+/// The kinds of findings by which a cluster says that it lacks the program that an object is for.
+const MISSING_PROGRAM: [&str; 2] = ["noEndpoints", "noService"];
+
+/// What one cluster says about its configuration.
+struct Report<'a> {
+    cluster: &'a str,
+    /// A cluster without servers does not report selectors that match nothing.
+    has_servers: bool,
+    findings: Vec<Value>,
+}
+
+pub(super) async fn check(file: &MeshFile, plan: &Plan) -> Result<()> {
+    if file.config.is_empty() {
+        return Ok(());
+    }
+    let mut reports = vec![];
+    for cluster in &plan.clusters {
+        let mut copies = file.programs.iter().flat_map(|program| &program.copies);
+        reports.push(Report {
+            cluster: cluster.name.as_str(),
+            has_servers: copies.any(|copy| copy.cluster == cluster.name && !copy.ports.is_empty()),
+            findings: config_findings(cluster).await,
+        });
+    }
+    judge(&reports)
+}
+
+fn judge(reports: &[Report<'_>]) -> Result<()> {
+    let with_servers = reports.iter().filter(|report| report.has_servers);
+    let mut occurrences = BTreeMap::<String, usize>::new();
+    for finding in with_servers.clone().flat_map(|report| &report.findings) {
+        *occurrences.entry(format_config_error(finding)).or_default() += 1;
+    }
+    let clusters_with_servers = with_servers.count();
+    for report in reports {
+        for finding in &report.findings {
+            let error = format_config_error(finding);
+            let kind = finding.get("kind").and_then(Value::as_str).unwrap_or_default();
+            let applies_elsewhere = occurrences.get(&error).copied().unwrap_or(0) < clusters_with_servers;
+            // Every cluster gets every file, but a program may run in only some clusters.
+            if !(MISSING_PROGRAM.contains(&kind) && applies_elsewhere) {
+                bail!("{} refuses its configuration: {error}", report.cluster);
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn report(kinds: &[&str]) -> Report<'static> {
+        let findings = kinds.iter().map(|kind| json!({"file": "policy.yaml", "line": 4, "kind": kind})).collect();
+        Report { cluster: "east", has_servers: true, findings }
+    }
+
+    #[test]
+    fn a_policy_must_be_valid_everywhere_and_select_a_program_somewhere() {
+        assert!(judge(&[report(&["noEndpoints"]), report(&[])]).is_ok());
+        assert!(judge(&[report(&["noEndpoints"]), report(&["noEndpoints"])]).is_err());
+        assert!(judge(&[report(&["noEndpoints"]), Report { has_servers: false, ..report(&[]) }]).is_err());
+        assert!(judge(&[report(&["invalid"]), report(&[])]).is_err());
+    }
+}
