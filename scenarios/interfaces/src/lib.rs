@@ -36,7 +36,8 @@ const RESTORED: &str = "scenarios/interfaces/released/restored-paths.txt";
 
 /// Compares `current` with the lists that are committed in the checkout at `root`.
 pub fn check(root: &Path, current: &Interface) -> anyhow::Result<Vec<Break>> {
-    let released = sources::read_text(&root.join(RELEASED))?.parse()?;
+    // The list of 0.4.0 has the macro `anyhow` in the paths of that crate's types, wherever a module imported the macro.
+    let released = sources::read_text(&root.join(RELEASED))?.replace("anyhow::anyhow::", "anyhow::").parse()?;
     let restored = sources::read_text(&root.join(RESTORED))?;
     let restored: Vec<&str> = restored.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     Ok(breaks(&released, &restored, current))

@@ -119,6 +119,8 @@ impl Tree {
                 "self" => at,
                 "super" => at.rsplit_once("::")?.0.to_owned(),
                 _ => match self.lookup(&at, &name, open) {
+                    // `use anyhow::anyhow` imports a macro, which does not hide the crate of the same name.
+                    Some(binding) if index == 0 && path.len() > 1 && binding.id == format!("{name}::{name}") => name,
                     Some(binding) => binding.id,
                     // The kind of a foreign item is unknown, so the item is listed once, without an ending.
                     None if !ending.is_empty() => return None,

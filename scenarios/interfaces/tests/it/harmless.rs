@@ -26,6 +26,7 @@ fn a_type_without_a_path_may_move_beside_a_namesake() {
 #[test]
 fn a_signature_may_be_spelled_differently() {
     passes("pub fn f<'a, T: Send + Sync>(x: &'a T) {}", "pub fn f<'b, U>(mut y: &'b U) where U: Sync + Send {}");
+    passes("use anyhow::{Error, anyhow}; pub fn f(x: Error) {}", "pub fn f(x: anyhow::Error) {}");
     passes("pub fn f(x: std::io::Error) {}", "use std::io::{self}; pub fn f(x: io::Error) {}");
     passes("pub fn f() -> Result<u8, ()> {}", "type R<T, E = ()> = std::result::Result<T, E>; pub fn f() -> R<u8> {}");
     passes("#[derive(Debug)] pub struct S;", "use std::fmt; pub struct S; impl fmt::Debug for S {}");
