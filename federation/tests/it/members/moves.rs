@@ -1,5 +1,7 @@
 //! Members that have lost each other because their addresses changed meet again, with or without a quorum.
 
+use std::net::SocketAddr;
+
 use isthmus_federation::store::Ingested;
 use isthmus_types::statement::{ClusterInfo, Content, GatewayAddresses};
 use isthmus_wire::federation::SignedStatement;
@@ -12,20 +14,25 @@ impl Cluster {
     fn start_moved(&mut self) {
         self.address.set_port(self.address.port() + 1);
         self.start();
+        self.publish(self.address, self);
+    }
+
+    /// Puts the statement that this cluster has an address into the store of `reader`.
+    fn publish(&self, address: SocketAddr, reader: &Self) {
         let member = &self.running.as_ref().unwrap().1;
-        let gateways = GatewayAddresses::udp_and_tcp(vec![self.address.to_string()]);
+        let gateways = GatewayAddresses::udp_and_tcp(vec![address.to_string()]);
         let content = Content::ClusterInfo(ClusterInfo { gateways, ..ClusterInfo::default() });
         let mut statement = SignedStatement {
             mesh: "mesh.local".into(),
             cluster: self.name.into(),
             key: content.key(),
             epoch: 1,
-            number: self.address.port().into(),
+            number: address.port().into(),
             content: serde_json::to_vec(&content).unwrap(),
             ..SignedStatement::default()
         };
         member.key.sign(&mut statement);
-        assert_eq!(member.store.ingest(&statement), Ingested::Applied);
+        assert_eq!(reader.running.as_ref().unwrap().1.store.ingest(&statement), Ingested::Applied);
     }
 
     fn tell(&self, cluster: &str, address: impl ToString) -> Result<Value, String> {
@@ -82,6 +89,29 @@ fn a_wrong_address_is_reported_and_one_that_is_right_later_outlives_a_restart() 
     east.start_moved();
     west.wait_for_sessions(&["us-east"]);
     eventually("it is superseded", || west.member("us-east", "addresses"), |known| *known == json!([east.address]));
+}
+
+#[test]
+fn a_member_without_an_open_port_returns_to_a_cluster_that_has_published_a_wrong_address() {
+    let mut east = Cluster::start_new("us-east", [127, 0, 222, 11]);
+    let mut west = Cluster::start_new("us-west", [127, 0, 222, 12]);
+    west.advertise = vec![west.address];
+    west.dial_out_only();
+    east.post("/bootstrap", &json!({})).unwrap();
+    west.join(&east);
+    // The join entry keeps the first address, and so is of no help.
+    east.advertise = vec![east.address];
+    east.kill();
+    west.wait_for_sessions(&[]);
+    east.start_moved();
+    east.publish(east.address, &west);
+    west.wait_for_sessions(&["us-east"]);
+
+    east.publish(SocketAddr::new(east.address.ip(), east.address.port() + 1), &west);
+    east.kill();
+    west.wait_for_sessions(&[]);
+    east.start();
+    west.wait_for_sessions(&["us-east"]);
 }
 
 #[test]
