@@ -21,7 +21,7 @@ const POLICY: &str = "
 apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
 metadata: {name: private}
-spec: {action: DENY, rules: [{to: [{operation: {paths: [/policy.yaml]}}]}]}
+spec: {action: DENY, rules: [{to: [{operation: {ports: ['80'], paths: [/policy.yaml]}}]}]}
 ";
 
 #[test]
