@@ -232,8 +232,9 @@ fn a_member_with_an_older_copy_of_its_files_writes_nothing_and_all_say_why() {
 
     east.start();
     eventually("us-east writes", || east.post("/tokens", &json!({ "cluster": "eu-west" })).is_ok(), |is_ok| *is_ok);
-    let applied = east.status()["applied"].as_u64().unwrap();
-    eventually("us-west has it", || west.status()["applied"].as_u64(), |index| *index >= Some(applied));
+    // The index in the status of us-east may still be that from before the restart, which us-west has anyway.
+    let tokens_of_west = || String::from_utf8(west.request("GET", "/tokens", vec![]).1).unwrap();
+    eventually("us-west has it", tokens_of_west, |tokens| tokens.contains("eu-west"));
     assert_eq!(east.member("us-east", "excluded"), Value::Null, "a restart is no older copy");
 
     east.kill();
