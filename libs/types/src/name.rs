@@ -231,6 +231,18 @@ impl ServiceName {
         let (name, namespace) = labels.split_once('.')?;
         Some((Self::new(namespace, name).ok()?, scope))
     }
+    /// Parses `db`, `db.shop` or `db.shop.svc`, as the search domains of a pod in `own_namespace` complete them.
+    #[must_use]
+    pub fn from_short_host(host: &str, own_namespace: &str) -> Option<Self> {
+        let host = host.trim_end_matches('.');
+        // Proxies ask this of every full name too, which must not cost an allocation.
+        if host.split('.').nth(3).is_some() {
+            return None;
+        }
+        let host = host.to_ascii_lowercase();
+        let (name, rest) = host.split_once('.').unwrap_or((&host, own_namespace));
+        Self::new(rest.strip_suffix(".svc").unwrap_or(rest), name).ok()
+    }
     /// Parses a `svc.clusterset.local` name of a service.
     #[must_use]
     pub fn from_clusterset_host(host: &str) -> Option<Self> {

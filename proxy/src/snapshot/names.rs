@@ -25,13 +25,10 @@ impl Snapshot {
     /// Returns the host that `db`, `db.shop` or `db.shop.svc` stands for on a machine, whose resolver has no search domain
     /// of the mesh. A Service of this cluster comes before an import.
     pub(crate) fn complete_short_name(&self, host: &str) -> Option<String> {
-        let host = host.trim_end_matches('.');
-        if self.context.addressing != Addressing::Listeners || host.split('.').nth(3).is_some() {
+        if self.context.addressing != Addressing::Listeners {
             return None;
         }
-        let host = host.to_ascii_lowercase();
-        let (name, rest) = host.split_once('.').unwrap_or((&host, &self.context.namespace));
-        let name = ServiceName::new(rest.strip_suffix(".svc").unwrap_or(rest), name).ok()?;
+        let name = ServiceName::from_short_host(host, &self.context.namespace)?;
         let service = self.summary(&name)?;
         if service.has_cluster_host {
             Some(name.cluster_host())

@@ -17,10 +17,8 @@ impl ShortName {
     /// The name must be in lower case, and have no final dot.
     pub(super) fn parse(name: &str, own_namespace: &str) -> Self {
         let searched = name.strip_suffix(&format!(".{}", search_domain(own_namespace)));
-        let name = searched.unwrap_or(name);
-        let (service, rest) = name.split_once('.').unwrap_or((name, own_namespace));
-        let namespace = rest.strip_suffix(".svc").unwrap_or(rest);
-        Self { service: ServiceName::new(namespace, service).ok(), is_searched: searched.is_some() }
+        let service = ServiceName::from_short_host(searched.unwrap_or(name), own_namespace);
+        Self { service, is_searched: searched.is_some() }
     }
 }
 
