@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
+BED = ROOT / "scenarios/kubernetes/testbed"
 # An object of Kubernetes, or any other parsed JSON.
 Json = Any
 T = TypeVar("T")
@@ -71,6 +72,10 @@ class Cluster:
 
     def __init__(self, name: str, kubeconfig: Path) -> None:
         self.name, self.kubeconfig = name, kubeconfig
+
+    @property
+    def is_on_test_bed(self) -> bool:
+        return (self.kubeconfig.parent.parent / "fabric.pid").exists()
 
     @property
     def variants(self) -> list[str]:
@@ -150,8 +155,14 @@ class Isthmus:
     def __init__(self, binary: str) -> None:
         self.binary = binary
 
+    def command(self, cluster: Cluster) -> list[str]:
+        """Returns the beginning of a command line for a cluster."""
+        # `check` dials the gateways. In this machine's own network, their addresses on the test bed may be someone else's.
+        enter = [str(BED / "exec"), "fabric"] if cluster.is_on_test_bed else []
+        return [*enter, self.binary, "--kubeconfig", str(cluster.kubeconfig)]
+
     def __call__(self, cluster: Cluster, *arguments: object, text: str | None = None) -> str:
-        return run([self.binary, "--kubeconfig", cluster.kubeconfig, *arguments], text=text)
+        return run([*self.command(cluster), *arguments], text=text)
 
     def rows(self, cluster: Cluster, *arguments: object) -> Json:
         return json.loads(self(cluster, *arguments, "-o", "json"))

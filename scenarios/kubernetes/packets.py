@@ -8,9 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from kube import ROOT, Cluster, Failed
+from kube import BED, Cluster, Failed
 
-BED = ROOT / "scenarios/kubernetes/testbed"
 # A TLS connection begins with a handshake record of version 3.x.
 TLS_HANDSHAKE = b"\x16\x03"
 SYN, ACK = 0x02, 0x10

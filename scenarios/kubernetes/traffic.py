@@ -10,8 +10,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from kube import Failed, Json, eventually, run
-from packets import BED
+from kube import BED, Failed, Json, eventually, run
 
 IMAGE = "localhost/traffic:1"
 # What the program sends to a TCP server.

@@ -236,7 +236,7 @@ def check_outbound_calls(mesh: Mesh, cluster: Cluster) -> None:
 
 def check(mesh: Mesh, cluster: Cluster) -> list[Json]:
     """Returns all findings of check, also when there are errors."""
-    command = [mesh.isthmus.binary, "--kubeconfig", str(cluster.kubeconfig), "check", "-o", "json"]
+    command = [*mesh.isthmus.command(cluster), "check", "-o", "json"]
     ran = subprocess.run(command, capture_output=True, text=True, timeout=180, cwd=ROOT)
     findings: list[Json] = json.loads(ran.stdout)
     return findings

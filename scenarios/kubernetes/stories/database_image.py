@@ -5,12 +5,11 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from kube import ROOT, Json, Skipped, run
+from kube import BED, Json, Skipped, run
 
 from stories.ambient_setup import AmbientNode
 from stories.workload_namespace import pod
 
-BED = ROOT / "scenarios/kubernetes/testbed"
 IMAGE = "localhost/databases:1"
 PACKAGES = "postgresql patroni python3-etcd etcd-server redis-server nats-server"
 PROGRAMS = ["python3", "patroni", "patronictl", "etcd", "redis-server", "redis-cli", "nats-server"]

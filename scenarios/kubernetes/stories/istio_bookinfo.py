@@ -10,9 +10,8 @@ from collections.abc import Iterator
 
 import packets
 from certificates import openssl
-from kube import ROOT, Failed, Json, eventually, run
+from kube import BED, ROOT, Failed, Json, eventually, run
 from mesh import BOOKINFO, SHOP, Mesh
-from packets import BED
 from traffic import TCP_MESSAGE, Result, Traffic, judge
 
 from stories.istio_setup import (

@@ -6,8 +6,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from kube import Cluster, Json
-from packets import BED
+from kube import BED, Cluster, Json
 from traffic import istio_directory
 
 from stories.istio_setup import Namespace, service

@@ -3,9 +3,8 @@
 import contextlib
 import json
 
-from kube import Cluster, Failed, Json, eventually, run
+from kube import BED, Cluster, Failed, Json, eventually, run
 from mesh import SHOP, SYSTEM, Mesh
-from packets import BED
 
 from stories.istio_bookinfo import ISTIO_INGRESS, NEIGHBOURS, Bookinfo
 from stories.istio_setup import (

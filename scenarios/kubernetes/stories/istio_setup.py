@@ -9,9 +9,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import Cluster, Failed, Json, eventually, run
+from kube import BED, Cluster, Failed, Json, eventually, run
 from mesh import SYSTEM, Mesh
-from packets import BED
 from traffic import Traffic, istio_directory
 
 ISTIO_SYSTEM = "istio-system"

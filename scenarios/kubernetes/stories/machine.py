@@ -10,9 +10,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import Failed, Skipped, eventually, run
+from kube import BED, Failed, Skipped, eventually, run
 from mesh import SHOP, Mesh
-from packets import BED
 
 IMAGE = "localhost/psql:1"
 CALLERS = ["billing", "intruder"]

@@ -8,7 +8,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 
-from kube import ROOT, Failed, eventually, run
+from kube import BED, Failed, eventually, run
 from mesh import SYSTEM, Mesh
 
 from stories import node_setup
@@ -19,7 +19,6 @@ from stories.node_setup import AGENT_SELECTOR, AGENTS, SERVER
 from stories.upgrade import CHART
 from stories.workload_namespace import PORT
 
-BED = ROOT / "scenarios/kubernetes/testbed"
 ON = "ambient.enabled=true"
 
 

@@ -19,7 +19,7 @@ EXPECTED = {
 
 def findings(mesh: Mesh, cluster: Cluster, words: str) -> list[Json]:
     """Returns the findings that contain these words. The command prints them whatever its exit code is."""
-    command = [mesh.isthmus.binary, "--kubeconfig", str(cluster.kubeconfig), "check", "-o", "json"]
+    command = [*mesh.isthmus.command(cluster), "check", "-o", "json"]
     ran = subprocess.run(command, capture_output=True, text=True, timeout=180, cwd=ROOT)
     return [one for one in json.loads(ran.stdout) if words in f"{one['what']} {one['why']}"]
 

@@ -10,9 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from guide import Guide, contexts
-from kube import ROOT, Cluster, Failed, eventually, run
+from kube import BED, ROOT, Cluster, Failed, eventually, run
 from mesh import SYSTEM, Mesh
-from packets import BED
 
 from stories.clusterset_setup import wait_until_alive
 from stories.istio_setup import SMALL, Checks, has

@@ -7,9 +7,8 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-from kube import Cluster, Failed, Skipped, eventually
+from kube import BED, Cluster, Failed, Skipped, eventually
 from mesh import SYSTEM, Mesh
-from packets import BED
 
 from stories.ambient_setup import AmbientNamespace, ambient_namespace, pod_names, set_values
 from stories.ambient_streams import open_streams
