@@ -5,6 +5,7 @@
 //! second schema that could differ.
 
 pub mod buckets;
+pub mod calls;
 pub mod datagram;
 pub mod frame;
 pub mod movable;
