@@ -60,6 +60,11 @@ impl JwtRule {
     pub fn accepts_audiences<'a>(&self, mut audiences: impl Iterator<Item = &'a str>) -> bool {
         self.audiences.is_empty() || audiences.any(|one| self.audiences.iter().any(|own| bare(own) == bare(one)))
     }
+
+    /// Returns its audiences in the form in which they are compared.
+    pub fn bare_audiences(&self) -> impl Iterator<Item = &str> {
+        self.audiences.iter().map(|audience| bare(audience))
+    }
 }
 
 /// Envoy compares audiences without the scheme and a slash at the end.

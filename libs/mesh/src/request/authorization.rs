@@ -9,6 +9,7 @@ mod call;
 mod decision;
 mod index;
 mod pattern_map;
+mod residual;
 mod rule;
 mod rule_set;
 mod trust_domains;
@@ -20,6 +21,7 @@ pub use self::{
     address_doubts::{AddressDoubts, CallingProxy, Doubt},
     call::Call,
     decision::{Decision, DryRun, RuleId, Verdict},
+    residual::{AllowSet, Residual, ResidualRule},
     trust_domains::TrustDomains,
 };
 use self::{call::Attributes, rule_set::RuleSet, waypoints::Waypoints};

@@ -13,7 +13,10 @@ use super::{
     *,
 };
 use crate::{
-    model::security::authorization::{Attribute, Condition, Rule},
+    model::security::{
+        Security, Target, Targeted,
+        authorization::{Attribute, Condition, Rule},
+    },
     request::route::{RequestHead, Source},
 };
 
@@ -149,6 +152,37 @@ proptest! {
                 let verdict = engine.decide(call).verdict;
                 assert_eq!(verdict.rule().map(|rule| &rule.policy), deny.or(allow).map(|one| &one.name), "{words}");
                 assert_eq!(verdict.is_allowed(), deny.is_none() && (allow.is_some() || is_open), "{words}");
+            });
+        }
+    }
+
+    #[test]
+    fn what_is_decided_without_the_request_holds_for_every_request(seed: u64, count in 1..4usize) {
+        let rng = &mut Rng::with_seed(seed);
+        let policies = (0..count).map(|number| AuthorizationPolicy {
+            action: if rng.bool() { Action::Deny } else { Action::Allow },
+            dry_run: rng.u8(..8) == 0,
+            rules: list(rng, 0, any_rule),
+            ..AuthorizationPolicy::deny_all("shop", &number.to_string())
+        });
+        let authorization = policies.map(|policy| Targeted { targets: vec![Target::default()], policy }).collect();
+        let security = Security { authorization, ..Security::default() };
+        let applied = Applied::new([&security], "shop", &BTreeMap::new());
+        let engine = Engine::new(applied.authorization(None), domains(&[]));
+        let evaluate = |call: &Call<'_>, is_known: &dyn Fn(&Attribute) -> bool| {
+            let mut residual = Residual::default();
+            residual.add_stage(&applied, call, &domains(&[]), is_known);
+            residual
+        };
+        for words in (0..10).map(|_| format!("{} {}", pick(rng, AMBIGUOUS), any_call(rng))) {
+            let of_connection = |word: &&str| ["peer", "ip", "port", "tcp"].iter().any(|name| word.starts_with(name));
+            let connection = Vec::from_iter(words.split(' ').filter(of_connection)).join(" ");
+            let forecast = with_call(&connection, |call| evaluate(call, &|attribute| !attribute.is_http()));
+            with_call(&words, |call| {
+                let is_allowed = engine.decide(call).verdict.is_allowed();
+                assert!(if is_allowed { forecast.denied_by().is_none() } else { !forecast.is_allowed() }, "{words}");
+                let complete = evaluate(call, &|_| true);
+                assert_eq!([complete.is_allowed(), complete.denied_by().is_none()], [is_allowed; 2], "{words}");
             });
         }
     }

@@ -54,7 +54,7 @@ impl Rule {
 }
 
 impl Condition {
-    fn new(condition: &model::Condition, effect: Effect, is_http: bool) -> Option<Self> {
+    pub(super) fn new(condition: &model::Condition, effect: Effect, is_http: bool) -> Option<Self> {
         let model::Condition { key, values, not_values } = condition;
         if matches!(key, Attribute::Unknown(_)) || (key.is_http() && !is_http) {
             return None;
@@ -74,7 +74,7 @@ impl Condition {
         Some(parsed)
     }
 
-    fn holds(&self, call: &Attributes<'_>, effect: Effect) -> bool {
+    pub(super) fn holds(&self, call: &Attributes<'_>, effect: Effect) -> bool {
         let (favourable, adverse) = match effect {
             Effect::Grants => (&self.values, &self.not_values),
             Effect::Restricts => (&self.not_values, &self.values),
