@@ -57,7 +57,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [failover, outages, links, spilling, databases, diagnosis, promises, instructions]
+        suite: [failover, outages, links, spilling, databases, diagnosis, promises, readiness, instructions]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
