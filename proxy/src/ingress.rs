@@ -4,9 +4,11 @@
 pub(crate) mod drain;
 mod headers;
 mod http;
+pub(crate) mod report;
 pub(crate) mod serving;
 mod session;
 mod settings;
+mod state;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 
@@ -34,7 +36,7 @@ use crate::{
     security::{self, Arrival, Client, refusal_reason::RefusalReason},
     telemetry::{certificate::PeerCertificate, details::Downstream},
     upstream::{lifetime, tls_transport::TlsTransport},
-    worker::Worker,
+    worker::{Worker, visitors::LastVisit},
 };
 
 /// Limit for the header of the PROXY protocol and the TLS handshake together.
@@ -88,6 +90,8 @@ async fn serve_client(
         return Connection::new(worker, address, peer.ip(), arrival, downstream, session, slot).serve(stream).await;
     };
     slot.mark_used();
+    let shared = &worker.shared;
+    shared.visitors.count(&shared.servers.table.load(), address, &downstream.server_name, &mut LastVisit::default());
     Box::pin(proxy_tcp(worker, port, &routes, arrival, downstream, &mut stream)).await;
     Ok(())
 }

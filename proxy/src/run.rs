@@ -105,8 +105,9 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
     if let Some(faults) = faults.clone() {
         admin = admin.commands(faults.routes());
     }
+    let running = ingress::serving::Running::default();
     if config.ingress.is_some() {
-        admin = admin.health(ingress::serving::routes(Arc::clone(&dump), readiness.clone()));
+        admin = admin.health(ingress::serving::routes(Arc::clone(&running), readiness.clone()));
     }
     if let Some(scraper) = Scraper::new(&config, &registry)? {
         admin = admin.application_metrics(scraper);
@@ -128,6 +129,7 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
     let connector = Connector::new(identity.clone(), &metadata).with_own_address(own_address);
     let shared = Shared::new(config.clone(), labels, connector, peer_labels, outputs, Arc::default(), drain.clone());
     connections.get_or_init(|| shared.in_flight.clone());
+    running.get_or_init(|| Arc::clone(&shared));
     shared.options.get_or_init(|| options);
     if let Some(faults) = faults {
         shared.faults.get_or_init(|| faults);
@@ -140,6 +142,7 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
     tokio::spawn(control_client::follow_feed(Arc::clone(&shared), updates, dump, has_feed));
     tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender));
     tokio::spawn(control_client::register(Arc::clone(&shared), readiness, reporter.clone(), drain.clone()));
+    tokio::spawn(ingress::report::run(Arc::clone(&shared), reporter.clone(), certificates.clone()));
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
     if let Some(condition) = has_istio_certificate {
         tokio::spawn(Arc::clone(&shared).renew_istio_certificate(certificates));

@@ -56,7 +56,7 @@ use isthmus_mesh::{
     model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
     persistent_map::PersistentMap,
-    request::{external_hosts::ExternalHosts, route::RouteTable, spill::Experience},
+    request::{external_hosts::ExternalHosts, ingress::Withdrawal, route::RouteTable, spill::Experience},
 };
 use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
 use parking_lot::Mutex;
@@ -253,6 +253,11 @@ impl Snapshot {
             Some(Resource::Drained(drained)) => drained,
             _ => Drained::default(),
         }
+    }
+
+    /// Returns the hosts for which a drain of the local cluster counts.
+    pub(crate) fn withdrawal(&self) -> Withdrawal {
+        self.others.get(Drained::KEY).and_then(|body| serde_json::from_slice(&body.json()).ok()).unwrap_or_default()
     }
 
     /// Returns which open connections to a service are closed.

@@ -17,6 +17,7 @@ mod rotation;
 pub(crate) mod routed;
 pub(crate) mod script_programs;
 mod script_versions;
+pub(crate) mod visitors;
 
 use std::{
     cell::{OnceCell, RefCell},
@@ -61,7 +62,11 @@ use crate::{
     jwt::KeyStore,
     snapshot::{Replaced, Snapshot},
     telemetry::{
-        DestinationService, Metrics, PeerLabels, Telemetry, details::Downstream, istio::IstioMetrics, outputs::Outputs,
+        DestinationService, Metrics, PeerLabels, Telemetry,
+        calls::{CallTable, CallTables},
+        details::Downstream,
+        istio::IstioMetrics,
+        outputs::Outputs,
         signals::Signals,
     },
     tls::{credentials::Credentials, servers::Servers},
@@ -108,6 +113,7 @@ pub(crate) struct Shared {
     pub(crate) credentials: Credentials,
     pub(crate) istio: Coexistence,
     pub(crate) servers: Servers,
+    pub(crate) visitors: visitors::Visitors,
     pub(crate) jwt_keys: KeyStore,
     /// All workloads of a process have the same paths.
     pub(crate) path_updates: Arc<PathUpdates>,
@@ -122,6 +128,7 @@ pub(crate) struct Shared {
     /// The open outbound connections, by the index of their worker.
     pub(crate) open_counts: Mutex<BTreeMap<usize, OpenCounts>>,
     pub(crate) closed_counts: Arc<ClosedCounts>,
+    pub(crate) calls: CallTables,
     pub(crate) refusals: RefusalLog,
     /// Tells when the workload drains and when it ends.
     pub(crate) drain: Drain,
@@ -177,6 +184,7 @@ impl Shared {
             connector,
             movable_streams: Registry::default(),
             servers: Servers::default(),
+            visitors: visitors::Visitors::default(),
             outputs,
             jwt_keys: KeyStore::default(),
             path_updates,
@@ -186,6 +194,7 @@ impl Shared {
             load_stats: Mutex::default(),
             open_counts: Mutex::default(),
             closed_counts: Arc::default(),
+            calls: CallTables::default(),
             refusals: RefusalLog::default(),
             drain,
             in_flight: InFlight::default(),
@@ -314,6 +323,7 @@ pub(crate) struct Worker {
     pub(crate) remote_pool: RemotePool,
     pub(crate) connections: Rc<Connections>,
     pub(crate) telemetry: RefCell<Telemetry>,
+    pub(crate) calls: CallTable,
     /// It is made for the first script, so that a proxy without scripts has nothing of Lua.
     programs: OnceCell<Rc<Programs>>,
 }
@@ -324,6 +334,7 @@ impl Worker {
         let telemetry = Telemetry::new(metrics, Signals::new(&shared.outputs));
         Rc::new(Self {
             number,
+            calls: shared.calls.of_worker(number),
             shared,
             pools: Pools::default(),
             remote_pool: RemotePool::default(),

@@ -18,8 +18,10 @@
 //! | [`telemetry`] | what sidecars report about requests: Telemetry objects, CEL, log formats, trace headers |
 //! | [`policy_attribute`] | what an AuthorizationPolicy can test, and the patterns of its values |
 //! | [`ingress_settings`], [`outbound_policy`] | settings of the mesh for ingress gateways, and for hosts outside the mesh |
+//! | [`public_host`] | the hosts of ingresses, and whether they can be served |
 //! | [`model`] | the compiled configuration of proxies and gateways |
 //! | [`ending`] | what counts as a failed request |
+//! | [`readiness`] | remembered calls, and what would go wrong with them after a failover |
 //! | [`failover`] | which clusters serve a service when some of them fail |
 //! | [`request`] | a proxy's decisions on one request |
 //!
@@ -40,7 +42,9 @@ pub mod jwt;
 pub mod model;
 pub mod outbound_policy;
 pub mod policy_attribute;
+pub mod public_host;
 pub mod re2;
+pub mod readiness;
 pub mod request;
 pub mod rollout;
 pub mod single_active;

@@ -3,7 +3,7 @@
 mod filtering;
 
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     net::IpAddr,
     pin::pin,
     rc::Rc,
@@ -45,7 +45,7 @@ use crate::{
     security::{self, Arrival, Permit, refusal_reason::RefusalReason},
     telemetry::details::Downstream,
     tls::servers::{ClientCertificate, Table},
-    worker::Worker,
+    worker::{Worker, visitors::LastVisit},
 };
 
 /// Limit for the first request. Load balancers open connections ahead, and keep them for a minute.
@@ -91,6 +91,7 @@ pub(super) struct Connection {
     session: Option<Rc<Session>>,
     slot: Rc<Slot>,
     requests: Cell<u64>,
+    last_visit: RefCell<LastVisit>,
 }
 
 impl Connection {
@@ -114,7 +115,17 @@ impl Connection {
         };
         let worker = Rc::clone(worker);
         let slot = Rc::clone(slot);
-        Rc::new(Self { worker, address, peer, arrival, downstream, session, slot, requests: Cell::new(0) })
+        Rc::new(Self {
+            worker,
+            address,
+            peer,
+            arrival,
+            downstream,
+            session,
+            slot,
+            requests: Cell::new(0),
+            last_visit: RefCell::default(),
+        })
     }
 
     pub(super) async fn serve(self: Rc<Self>, stream: Box<dyn Transport>) -> Result<(), RefusalReason> {
@@ -181,6 +192,7 @@ impl Connection {
         let client = original_client.unwrap_or(self.peer.address);
         let (host, _) = split_authority(head.headers.text_of("host"));
         let found = self.routes(&table, host);
+        self.worker.shared.visitors.count(&table, self.address, host, &mut self.last_visit.borrow_mut());
         let gateway = chain.as_ref().filter(|chain| chain.needs_gateway).and_then(|_| self.gateway(&table));
         // Other filters have nothing to do before the policies, so their requests save the allocations.
         let chain = chain.filter(|chain| chain.has_authorizers || chain.has_ordered_steps);

@@ -3,47 +3,85 @@
 //! It is not the readiness. The ingress of a drained cluster still passes its requests on to other clusters, so
 //! Kubernetes must keep it in its Service for the clients that have not moved yet.
 
+use std::sync::{Arc, OnceLock};
+
 use axum::{Json, Router, extract::Query, routing::get};
-use http::StatusCode;
+use http::{HeaderMap, StatusCode, Uri, header::HOST};
 use isthmus_mesh::{
-    model::ClusterHealth,
     name::{HostScope, ServiceName},
-    request::priority::PriorityList,
+    public_host::Obstacle,
+    request::{
+        ingress::serving::{self, IngressState},
+        path,
+        route::split_authority,
+    },
 };
-use isthmus_runtime::readiness::Readiness;
+use isthmus_runtime::{readiness::Readiness, wall_clock::unix_ms};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{snapshot::Snapshot, tasks::control_client::ConfigDump};
+use super::state::State;
+use crate::worker::Shared;
 
-/// A misspelled parameter is refused, because the check would otherwise pass without looking at the service.
-#[derive(Deserialize)]
+/// The longest name in DNS, with its final dot.
+const MAX_HOST: usize = 254;
+const MAX_PATH: usize = 2048;
+
+/// The ingress, once it has enrolled. The status port answers before that.
+pub(crate) type Running = Arc<OnceLock<Arc<Shared>>>;
+
+/// A misspelled parameter is refused, because the check would otherwise pass without looking at its subject.
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Check {
     service: Option<String>,
+    host: Option<String>,
+    path: Option<String>,
 }
 
-/// Returns the route for the status port.
-pub(crate) fn routes(current: ConfigDump, readiness: Readiness) -> Router {
-    let check = move |Query(check): Query<Check>| {
-        let snapshot = current.load_full().filter(|_| readiness.is_ready());
-        let (status, body) = answer(snapshot.as_deref(), check.service.as_deref());
+impl Check {
+    fn mistake(&self) -> Option<&'static str> {
+        let is_host = |text: &str| {
+            let (name, _) = split_authority(text);
+            let further: &[u8] = if name.starts_with('[') { b"[:.]" } else { b"-_.*" };
+            (1..=MAX_HOST).contains(&name.len())
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || further.contains(&byte))
+        };
+        if self.service.as_deref().is_some_and(|service| parse_service(service).is_none()) {
+            return Some("`service` is not a service; write it as reviews.bookinfo or bookinfo/reviews");
+        }
+        if !self.host.as_deref().is_none_or(is_host) {
+            return Some("`host` is not a host name; write it as www.example.com");
+        }
+        let path = self.path.as_ref()?;
+        (self.host.is_none() || !path.starts_with('/') || path.len() > MAX_PATH)
+            .then_some("`path` needs a `host`, begins with a slash and has up to 2048 bytes; write host=www.example.com&path=/cart")
+    }
+}
+
+/// Returns the routes for the status port.
+pub(crate) fn routes(running: Running, readiness: Readiness) -> Router {
+    let by_query = move |Query(check): Query<Check>| {
+        let state = running.get().filter(|_| readiness.is_ready()).map(|shared| State::of(shared));
+        let (status, body) = answer(state.as_ref(), &check);
         std::future::ready((status, Json(body)))
     };
-    Router::new().route("/healthz/serving", get(check))
+    // The header has a path of its own, because load balancers put all sorts of names and addresses into it by default.
+    let respond = by_query.clone();
+    let by_header = move |uri: Uri, headers: HeaderMap, Query(mut check): Query<Check>| {
+        let host = uri.host().or_else(|| headers.get(HOST)?.to_str().ok());
+        check.host.get_or_insert_with(|| host.unwrap_or_default().to_owned());
+        respond(Query(check))
+    };
+    Router::new().route("/healthz/serving", get(by_query)).route("/healthz/serving/host", get(by_header))
 }
 
-/// Returns the status and the body. `snapshot` is `None` while the ingress is not ready.
-fn answer(snapshot: Option<&Snapshot>, service: Option<&str>) -> (StatusCode, Value) {
-    let service = match service.map(parse_service) {
-        None => None,
-        Some(Some(service)) => Some(service),
-        Some(None) => {
-            let error = "`service` is not a service; write it as reviews.bookinfo or bookinfo/reviews";
-            return (StatusCode::BAD_REQUEST, json!({ "error": error }));
-        }
-    };
-    match obstacle(snapshot, service) {
+/// Returns the status and the body. `state` is `None` while the ingress is not ready.
+fn answer(state: Option<&State>, check: &Check) -> (StatusCode, Value) {
+    if let Some(error) = check.mistake() {
+        return (StatusCode::BAD_REQUEST, json!({ "error": error }));
+    }
+    match obstacle(state, check) {
         None => (StatusCode::OK, json!({ "serving": true })),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, json!({ "serving": false, "reason": reason })),
     }
@@ -63,41 +101,50 @@ fn parse_service(text: &str) -> Option<(ServiceName, HostScope)> {
     Some((ServiceName::new(namespace, name).ok()?, scope))
 }
 
-/// Returns why requests should go elsewhere. The port may be public, so no reason names an author or another cluster.
-fn obstacle(snapshot: Option<&Snapshot>, service: Option<(ServiceName, HostScope)>) -> Option<String> {
-    let Some(snapshot) = snapshot else { return Some("the ingress is not ready".into()) };
-    let drained = snapshot.drained();
-    if let Some(operation) = drained.cluster {
+/// Returns why requests should go elsewhere. The port may be public, so no reason names an author, another cluster or an
+/// object that the check has not named.
+fn obstacle(state: Option<&State>, check: &Check) -> Option<String> {
+    let Some(state) = state else { return Some("the ingress is not ready".into()) };
+    let path =
+        match check.path.as_ref().map(|path| path::normalize(path.as_bytes(), state.table.settings.normalization)) {
+            Some(None) => return Some("the ingress refuses the path".into()),
+            path => path.flatten().map(|path| String::from_utf8_lossy(&path).into_owned()),
+        };
+    let host = check.host.as_ref().map(|host| serving::check(state, host, path.as_deref(), unix_ms()));
+    let drained = state.snapshot.drained();
+    if let Some(operation) = drained.cluster
+        && host.as_ref().is_none_or(|host| state.snapshot.withdrawal().includes(&host.name))
+    {
         return Some(format!("the cluster is drained by the operation {operation}"));
     }
-    let (name, scope) = service?;
+    if state.listeners().next().is_none() {
+        return Some("the ingress has no listener".into());
+    }
+    match host.and_then(|host| host.obstacle) {
+        Some(Obstacle::NoRoute | Obstacle::NoDestination) if path.is_some() => {
+            return Some("no route leads the path to an endpoint".into());
+        }
+        Some(obstacle) => return Some(obstacle.reason().into()),
+        None => {}
+    }
+    let (name, scope) = parse_service(check.service.as_ref()?)?;
     if let Some(operation) = drained.services.get(&name) {
         return Some(format!("{name} is evacuated by the operation {operation}"));
     }
-    let is_served = snapshot.service(&name).is_some_and(|state| {
-        // Only an exported or imported service has a name in the clusterset.
-        let scope = if state.service.clusterset { state.effective_scope(scope) } else { HostScope::Cluster };
-        state.priorities(None).is_some_and(|all| has_destination(&all.for_scope(scope).list))
-    });
-    (!is_served).then(|| format!("{name} is unknown, or has no endpoint that the ingress can reach"))
-}
-
-/// Returns true if a request would find an endpoint. A cluster that is down keeps its last known endpoints.
-fn has_destination(list: &PriorityList) -> bool {
-    let Some(first) = list.choose(0) else { return false };
-    let mut order =
-        std::iter::once(first).chain(list.fallbacks(first)).filter_map(|index| list.priorities().get(index));
-    order.any(|priority| !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown))
+    (!state.reaches(&name, scope)).then(|| format!("{name} is unknown, or has no endpoint that the ingress can reach"))
 }
 
 #[cfg(test)]
 mod tests {
-    use isthmus_mesh::model::Resource;
+    use isthmus_mesh::model::{Resource, ingress::Server};
 
     use super::*;
-    use crate::snapshot::{
-        Builder,
-        tests::{common, upsert},
+    use crate::{
+        snapshot::{
+            Builder,
+            tests::{common, upsert},
+        },
+        tls::servers::Table,
     };
 
     /// Returns the statuses of an ingress that calls `shop/cart` in west: without a service, and with that one.
@@ -119,7 +166,24 @@ mod tests {
         let resources = resources.into_iter().map(|resource| serde_json::from_value(resource).unwrap());
         let resources = resources.chain([Resource::Drained(serde_json::from_value(drained).unwrap())]);
         let snapshot = Builder::new(common(), 1).apply(resources.map(upsert).collect(), &[], true);
-        let status = |service| answer(Some(&snapshot), service).0.as_u16();
+        let state = State {
+            snapshot: snapshot.into(),
+            table: Arc::default(),
+            unbound: [].into(),
+            namespace: String::new(),
+            labels: Arc::default(),
+        };
+        assert_eq!(answer(Some(&state), &Check::default()).0, 503, "it has no Gateway");
+        let server = Server { port: 80, hosts: vec!["www.test".into()], ..Server::default() };
+        let state = State { table: Arc::new(Table::of_server(server)), ..state };
+        let ask = |check: Value| answer(Some(&state), &serde_json::from_value(check).unwrap()).0.as_u16();
+        assert_eq!(ask(json!({"host": "api.test"})), 503);
+        for invalid in
+            [json!({"host": ""}), json!({"host": "https://a"}), json!({"path": "/"}), json!({"host": "a", "path": "b"})]
+        {
+            assert_eq!(ask(invalid), 400);
+        }
+        let status = |service: Option<&str>| ask(json!({"service": service}));
         assert_eq!(status(Some("cart.shop")), status(Some("shop/cart")));
         assert_eq!(status(Some("cart.shop.svc.cluster.local")), 503, "it has no local endpoint");
         assert_eq!(status(Some("shop/unknown")), 503);
@@ -133,6 +197,6 @@ mod tests {
         assert_eq!(statuses("alive", json!({"cluster": "drain-local"})), [503, 503]);
         assert_eq!(statuses("alive", json!({"services": {"shop/cart": "evacuate"}})), [200, 503]);
         assert_eq!(statuses("dead", json!({})), [200, 503]);
-        assert_eq!(answer(None, None).0, StatusCode::SERVICE_UNAVAILABLE);
+        assert_eq!(answer(None, &Check::default()).0, StatusCode::SERVICE_UNAVAILABLE);
     }
 }

@@ -35,6 +35,8 @@ pub(super) async fn follow(worker: &Rc<Worker>, drain: &Drain) {
                 _ => {}
             }
         }
+        *servers.unbound.lock() =
+            open.iter().filter(|(_, tasks)| tasks.is_empty()).map(|(address, _)| *address).collect();
         if drain.unless_draining(tokio::time::timeout(RETRY_INTERVAL, changes.changed())).await.is_none() {
             return;
         }

@@ -8,9 +8,13 @@ mod client_verifier;
 mod distinguished_name;
 mod files;
 mod handshake;
+mod public_certificate;
 mod signatures;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwap;
 use isthmus_mesh::{
@@ -18,6 +22,7 @@ use isthmus_mesh::{
         InboundListener, Resource,
         ingress::{Ingress, IngressRoutes, ServerTls, Settings},
     },
+    public_host::Certificate,
     request::ingress::{self, Address, Listener, ListenersBuilder},
     statement::Protocol,
 };
@@ -65,12 +70,19 @@ impl Port {
     pub(crate) fn acceptor(&self, server: usize) -> Option<&Arc<Acceptor>> {
         self.acceptors.get(&server)
     }
+
+    /// Returns the certificates that its servers show to clients outside the mesh.
+    pub(crate) fn certificates(&self) -> impl Iterator<Item = &Certificate> {
+        self.acceptors.values().flat_map(|acceptor| &acceptor.certificates)
+    }
 }
 
 /// The table in force, and what the next one is built from.
 #[derive(Default)]
 pub(crate) struct Servers {
     pub(crate) table: ArcSwap<Table>,
+    /// The listeners of the table whose ports could not be opened.
+    pub(crate) unbound: Mutex<BTreeSet<Address>>,
     changes: watch::Sender<()>,
     inputs: Mutex<Inputs>,
 }
@@ -194,5 +206,15 @@ impl Inputs {
             (listener.port, InboundPort { listener, acceptor })
         });
         Table { inbound: inbound.collect(), settings: self.settings, ..Table::default() }
+    }
+}
+
+#[cfg(test)]
+impl Table {
+    pub(crate) fn of_server(server: isthmus_mesh::model::ingress::Server) -> Self {
+        let mut listeners = ListenersBuilder::default();
+        listeners.set_gateway(&Ingress { servers: vec![server], ..Ingress::default() }, |port| port);
+        let port = |(address, listener)| (address, Port { listener, acceptors: ByPosition::default() });
+        Self { ports: listeners.build().into_iter().map(port).collect(), ..Self::default() }
     }
 }

@@ -9,13 +9,17 @@
 //! | `server` | the virtual hosts of one server |
 //! | `port` | keeps the listener of one port up to date |
 //! | `builder` | follows the Gateways and their routes, at the cost of each change |
+//! | [`serving`] | whether a host can be served |
+//! | `withdrawal` | the hosts that a drain withdraws |
 
 mod builder;
 mod order;
 mod port;
 pub mod proxy_protocol;
 mod server;
+pub mod serving;
 mod virtual_host;
+mod withdrawal;
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +27,9 @@ use std::{
     sync::Arc,
 };
 
-pub use self::{builder::ListenersBuilder, server::MergedServer, virtual_host::VirtualHostRoutes};
+pub use self::{
+    builder::ListenersBuilder, server::MergedServer, virtual_host::VirtualHostRoutes, withdrawal::Withdrawal,
+};
 use super::route::HostTable;
 use crate::{
     model::ingress::{Api, Ingress, Server, ServerRoutes, ServerTls},

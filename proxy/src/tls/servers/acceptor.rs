@@ -9,6 +9,7 @@ use isthmus_mesh::{
         ingress::{CIPHER_SUITES, CURVES, CredentialSource, ServerTls, Termination, TlsVersion},
     },
     name::SpiffeId,
+    public_host::Certificate,
 };
 use isthmus_runtime::{
     identity::Identity,
@@ -24,7 +25,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use super::{client_verifier::ClientVerifier, signatures};
+use super::{client_verifier::ClientVerifier, public_certificate, signatures};
 use crate::tls::credentials::certified_key;
 
 /// The certificates and roots of a server.
@@ -50,6 +51,8 @@ type Admission = Box<dyn Fn(&[CertificateDer<'_>]) -> bool + Send + Sync>;
 /// Terminates TLS.
 pub(crate) struct Acceptor {
     pub(crate) config: Arc<ServerConfig>,
+    /// The names and the validity of `keys`.
+    pub(crate) certificates: Vec<Certificate>,
     pub(super) material: Material,
     admission: Admission,
     keys: Vec<Arc<CertifiedKey>>,
@@ -74,7 +77,9 @@ impl Acceptor {
         };
         let admitting = verifier.clone();
         let admission: Admission = Box::new(move |chain| admitting.as_ref().is_none_or(|it| it.admits(chain)));
-        Ok(Self { config: Arc::new(config), material, admission, keys, verifier })
+        // A certificate that cannot be read covers no host.
+        let certificates = keys.iter().map(|key| public_certificate::describe(key).unwrap_or_default()).collect();
+        Ok(Self { config: Arc::new(config), certificates, material, admission, keys, verifier })
     }
 
     /// Returns the configuration for workloads of this cluster: for these, or for all.
@@ -88,7 +93,7 @@ impl Acceptor {
         let admission: Admission = Box::new(move |chain| {
             tls::verify_chain(&identity.trust(), chain, SystemTime::now()).is_ok_and(|id| allows(&id))
         });
-        Self { config, material: Material::default(), admission, keys: vec![], verifier: None }
+        Self { config, certificates: vec![], material: Material::default(), admission, keys: vec![], verifier: None }
     }
 
     /// Returns the configuration for a handshake with the options of EnvoyFilters. `tls` is what it was made of.

@@ -95,7 +95,7 @@ fn since_epoch(time: ASN1Time) -> Duration {
     Duration::from_secs(time.timestamp().max(0).cast_unsigned())
 }
 
-fn name(name: &GeneralName<'_>) -> Option<(&'static str, String)> {
+pub(super) fn name(name: &GeneralName<'_>) -> Option<(&'static str, String)> {
     Some(match *name {
         GeneralName::URI(uri) => ("URI", uri.into()),
         GeneralName::DNSName(host) => ("DNS", host.into()),

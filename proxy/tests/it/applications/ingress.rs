@@ -111,6 +111,23 @@ async fn an_ingress_serves_all_clusters_and_believes_no_client() {
 }
 
 #[tokio::test]
+async fn a_load_balancer_learns_which_hosts_can_be_served() {
+    let mut mesh = YamlMesh::start(GATEWAY).await;
+    let ingress = mesh.start_ingress(Way::SameCluster, 9000).await;
+    let balancer = Client { to: ingress.port(15021), authority: "www.test:15021".into(), speaks: Speaks::Http1 };
+    let status = async |check: &str| balancer.get(&format!("/healthz/serving{check}"), &[]).await.status;
+    assert_eq!([status("").await, status("?host=opaque.test").await], [200, 200]);
+    assert_eq!([status("/host").await, status("?host=www.test").await], [503, 503], "the Secret is missing");
+    mesh.apply(&format!("{GATEWAY}{}", Authority::new().secrets(&HOSTS))).await;
+    for check in ["/host", "?host=WWW.test.:443", "?host=db.test", "?host=admin.test&path=/x/../public"] {
+        assert_eq!(status(check).await, 200, "{check}");
+    }
+    for check in ["?host=other.test", "/host?path=/broken", "?host=www.test&path=/"] {
+        assert_eq!(status(check).await, 503, "{check}");
+    }
+}
+
+#[tokio::test]
 async fn trusted_proxies_name_the_client() {
     let mut mesh = YamlMesh::start(&topology("numTrustedProxies: 1")).await;
     let ingress = mesh.start_ingress(Way::SameCluster, 9000).await;

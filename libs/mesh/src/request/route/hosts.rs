@@ -38,6 +38,11 @@ impl<T> HostTable<T> {
         Some(format!("*{suffix}"))
     }
 
+    /// Returns all names and wildcards, in no particular order.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        self.exact.keys().map(str::to_owned).chain(self.wildcards.keys().map(|suffix| format!("*{suffix}")))
+    }
+
     /// Returns the values of all names that match, the most specific first.
     pub fn matching<'t, 'h>(&'t self, host: &'h str) -> impl Iterator<Item = &'t T> + use<'t, 'h, T> {
         let mut host = Cow::from(host.strip_suffix('.').unwrap_or(host));
@@ -104,6 +109,10 @@ impl<T> Shards<T> {
 
     fn get(&self, name: &str) -> Option<&T> {
         self.shards.get(self.position(name))?.get(name)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &str> {
+        self.shards.iter().flat_map(|shard| shard.keys()).map(AsRef::as_ref)
     }
 
     fn position(&self, name: &str) -> usize {

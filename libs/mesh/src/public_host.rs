@@ -1,0 +1,193 @@
+//! The hosts under which visitors reach a cluster. Only an ingress can read all of its certificates, so each ingress
+//! reports its hosts to control. Control merges the reports, and tells the other clusters in its summary.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::name::ServiceName;
+
+/// Why an ingress cannot serve a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// No listener has the host.
+    NoListener,
+    /// No route matches, or the routes only redirect to HTTPS.
+    NoRoute,
+    /// No route leads to an endpoint.
+    NoDestination,
+    /// The visitors of another cluster use TLS, and this cluster has the host only without TLS.
+    NoTls,
+    /// The Secret or the file is missing or unusable.
+    CertificateMissing,
+    /// The certificate has other names.
+    CertificateMismatch,
+    /// The validity of the certificate has not begun.
+    CertificateNotYetValid,
+    /// The certificate has expired.
+    CertificateExpired,
+    /// A reason of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl Obstacle {
+    /// Returns the reason as a clause. It may be shown in public, so it names no object.
+    #[must_use]
+    pub const fn reason(self) -> &'static str {
+        match self {
+            Self::NoListener => "no listener has the host",
+            Self::NoRoute => "no route serves the host",
+            Self::NoDestination => "no route of the host leads to an endpoint",
+            Self::NoTls => "no listener has the host with TLS",
+            Self::CertificateMissing => "the certificate is missing or unusable",
+            Self::CertificateMismatch => "the certificate does not cover the host",
+            Self::CertificateNotYetValid => "the certificate is not yet valid",
+            Self::CertificateExpired => "the certificate has expired",
+            Self::Other => "the ingress cannot serve the host",
+        }
+    }
+}
+
+/// A certificate that an ingress shows to visitors.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Certificate {
+    /// Its alternative names, in lower case. A report has them only for a wildcard host.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
+    /// When it becomes valid, in Unix milliseconds.
+    pub not_before_ms: u64,
+    /// When it expires, in Unix milliseconds.
+    pub not_after_ms: u64,
+}
+
+impl Certificate {
+    /// Describes a certificate.
+    #[must_use]
+    pub fn new(names: Vec<String>, not_before_ms: u64, not_after_ms: u64) -> Self {
+        Self { names, not_before_ms, not_after_ms }
+    }
+
+    /// Returns true if it is for a host in lower case or, if the host is a wildcard, for some name below that wildcard.
+    /// The wildcard of a certificate stands for exactly one label (RFC 9525, 6.3), unlike that of a Gateway.
+    #[must_use]
+    pub fn covers(&self, host: &str) -> bool {
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        self.names
+            .iter()
+            .any(|name| is_within(name, host) || name.strip_prefix("*.").is_some_and(|domain| Some(domain) == parent))
+    }
+
+    /// Returns why it is not valid at a time.
+    #[must_use]
+    pub fn obstacle_at(&self, now_ms: u64) -> Option<Obstacle> {
+        if now_ms >= self.not_after_ms {
+            return Some(Obstacle::CertificateExpired);
+        }
+        (now_ms < self.not_before_ms).then_some(Obstacle::CertificateNotYetValid)
+    }
+
+    /// Returns when the last sixth of its life begins. Issuers renew after two thirds, so the renewal is overdue by then.
+    #[must_use]
+    pub fn overdue_at_ms(&self) -> u64 {
+        self.not_after_ms - self.not_after_ms.saturating_sub(self.not_before_ms) / 6
+    }
+}
+
+/// Returns true if `name` is the host of a Gateway, or lies below that host's wildcard.
+#[must_use]
+pub fn is_within(name: &str, host: &str) -> bool {
+    host.strip_prefix('*').map_or(name == host, |suffix| name.ends_with(suffix))
+}
+
+/// A host of an ingress. A drain does not change it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct PublicHost {
+    /// A name in lower case, `*.suffix` or `*`. A listener for plain TCP knows no names, and is called `port 5432`.
+    pub name: String,
+    /// The ingress, as the traffic of a summary names its callers. Control fills it in.
+    pub ingress: String,
+    /// Why it cannot be served. `None`: it can.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<Obstacle>,
+    /// True if a listener has it with TLS.
+    pub has_tls: bool,
+    /// The certificate that fails, or else the certificate whose renewal is due first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<Certificate>,
+    /// Where that certificate comes from, such as `Secret www`. It is empty if the ingress ends no TLS for the host.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub credential: String,
+    /// The origin of one route of each object that forwards its requests. A summary has only the first.
+    pub routes: Vec<String>,
+    /// The reason, if all of these objects accept its loss. Control fills it in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accepted: Option<String>,
+    /// The services to which its routes lead.
+    pub services: BTreeSet<ServiceName>,
+    /// The recent requests and connections of its visitors, a second. It follows only changes of more than a tenth.
+    pub rate: f64,
+}
+
+impl PublicHost {
+    /// Returns the name of a listener for plain TCP.
+    #[must_use]
+    pub fn name_of_port(port: u16) -> String {
+        format!("port {port}")
+    }
+
+    /// Returns the port if `name` is that of a listener for plain TCP.
+    #[must_use]
+    pub fn port_in(name: &str) -> Option<u16> {
+        name.strip_prefix("port ")?.parse().ok()
+    }
+}
+
+/// The hosts of one ingress, or of all ingresses of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct PublicHosts {
+    /// True if an ingress listens for visitors.
+    pub has_ingress: bool,
+    /// False if there may be further hosts: beyond a limit, at an ingress of an older release, or just after a start.
+    pub is_complete: bool,
+    /// The hosts. Those whose certificates need attention come first, and then those with visitors, because limits cut the end off.
+    pub hosts: Vec<PublicHost>,
+}
+
+impl PublicHosts {
+    /// The most hosts.
+    pub const MAX_HOSTS: usize = 500;
+    /// The most services and objects of a host, and the most names of a certificate.
+    pub const MAX_NAMES: usize = 100;
+
+    /// Keeps the first hosts.
+    pub fn truncate(&mut self, count: usize) {
+        self.is_complete &= self.hosts.len() <= count;
+        self.hosts.truncate(count);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wildcard_of_a_certificate_stands_for_one_label() {
+        let certificate = Certificate::new(vec!["*.shop.test".into(), "www.bank.test".into()], 0, 60);
+        for host in ["www.shop.test", "www.bank.test", "*.shop.test", "*.bank.test", "*"] {
+            assert!(certificate.covers(host), "{host}");
+        }
+        for host in ["shop.test", "a.b.shop.test", "api.bank.test", "*.eu.shop.test"] {
+            assert!(!certificate.covers(host), "{host}");
+        }
+        assert_eq!(certificate.overdue_at_ms(), 50);
+    }
+}

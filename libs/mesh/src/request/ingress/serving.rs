@@ -1,0 +1,297 @@
+//! Decides whether an ingress can serve a host. The health check for outside load balancers and the report to control both
+//! use [`check`], which finds servers and routes as a request does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Address, Listener, MergedServer, Protocol, VirtualHostRoutes};
+use crate::{
+    model::{
+        HttpRoute, WeightedDestination,
+        ingress::{CredentialSource, ServerTls},
+    },
+    public_host::{Certificate, Obstacle, PublicHost, PublicHosts, is_within},
+    request::route::{Connection, RequestHead, Source, find_stream, split_authority},
+};
+
+/// What a running ingress knows.
+pub trait IngressState {
+    /// Returns the listeners whose ports are open.
+    fn listeners(&self) -> impl Iterator<Item = (Address, &Listener)>;
+
+    /// Returns the certificates of the server at a position, in the order of its settings. It has none if any is missing.
+    fn certificates(&self, address: Address, server: usize) -> &[Certificate];
+
+    /// Returns true if a request that came to `port` would find an endpoint of the destination, in any cluster.
+    fn has_endpoint(&self, to: &WeightedDestination, port: u16) -> bool;
+
+    /// Returns true if it believes the `x-forwarded-proto` of a load balancer.
+    fn has_trusted_proxies(&self) -> bool;
+
+    /// Returns the workload of the ingress.
+    fn source(&self) -> Source<'_>;
+}
+
+/// Returns the state of a host, whose letter case, final dot and port do not matter.
+///
+/// The host can be served if one of its routes answers, and each listener with routes for it has a valid certificate or
+/// ends no TLS. With a `path`, only the route of a `GET` without headers counts.
+#[must_use]
+pub fn check(ingress: &impl IngressState, host: &str, path: Option<&str>, now_ms: u64) -> PublicHost {
+    let (name, _) = split_authority(host);
+    let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
+    let mut host = PublicHost { name: name.clone(), obstacle: Some(Obstacle::NoListener), ..PublicHost::default() };
+    let mut shown = vec![];
+    for entry in entries(ingress, &name) {
+        if host.obstacle == Some(Obstacle::NoListener) {
+            host.obstacle = Some(Obstacle::NoRoute);
+        }
+        let mut walk = RouteWalk { ingress, entry: &entry, name: &name, host: &mut host };
+        let has_routes = if entry.server.streams.is_some() { walk.streams() } else { walk.requests(path) };
+        // A server for `*` also gets the names that are meant only for another port, and needs no certificate for them.
+        if has_routes {
+            host.has_tls |= entry.has_tls();
+            shown.extend(entry.certificate(ingress, &name, now_ms));
+        }
+    }
+    if let Some(worst) = shown.into_iter().min_by_key(Shown::attention_at_ms) {
+        host.obstacle = worst.obstacle.or(host.obstacle);
+        host.credential = worst.source.map(describe).unwrap_or_default();
+        host.certificate = worst.certificate.map(|certificate| {
+            let names = worst.all.iter().flat_map(|one| &one.names).filter(|_| name.starts_with('*'));
+            Certificate { names: names.take(PublicHosts::MAX_NAMES).cloned().collect(), ..*certificate }
+        });
+    }
+    host
+}
+
+/// Returns the hosts of an ingress. `rates` has their visitors, by the names that [`name_at`] returns.
+///
+/// It looks at the certificates of all hosts, but reads the routes only of those that fit into the result.
+#[must_use]
+pub fn survey(ingress: &impl IngressState, rates: &BTreeMap<String, f64>, now_ms: u64) -> PublicHosts {
+    let names: BTreeSet<_> = ingress.listeners().flat_map(|(_, listener)| names_of(listener)).collect();
+    let mut names: Vec<_> = names.into_iter().filter(|name| entries(ingress, name).next().is_some()).collect();
+    names.sort_by_cached_key(|name| {
+        let mut shown = entries(ingress, name).filter_map(|entry| entry.certificate(ingress, name, now_ms));
+        (shown.all(|shown| now_ms < shown.attention_at_ms()), !rates.contains_key(name))
+    });
+    let hosts = names.iter().take(PublicHosts::MAX_HOSTS).map(|name| PublicHost {
+        rate: rates.get(name).copied().unwrap_or_default(),
+        ..check(ingress, name, None, now_ms)
+    });
+    PublicHosts {
+        has_ingress: !names.is_empty(),
+        is_complete: names.len() <= PublicHosts::MAX_HOSTS,
+        hosts: hosts.collect(),
+    }
+}
+
+/// Returns the name under which [`survey`] lists the host of a request, or the server name of a connection.
+#[must_use]
+pub fn name_at(listener: &Listener, host: &str) -> Option<String> {
+    if listener.protocol == Protocol::Tcp {
+        return Some(PublicHost::name_of_port(listener.port));
+    }
+    let (_, server) = listener.server(host)?;
+    let lower_case = host.to_ascii_lowercase();
+    let of_own_streams = server.streams.iter().flat_map(|routes| routes.iter()).flat_map(|route| route.server_names());
+    let of_own_streams = of_own_streams.filter(|name| is_within(&lower_case, name));
+    let names = [server.hosts.name_for(host), server.named_streams.name_for(host), listener.by_host.name_for(host)];
+    let names = names.into_iter().flatten().chain(of_own_streams.map(str::to_owned));
+    names.max_by_key(|name| name.trim_start_matches('*').len())
+}
+
+fn names_of(listener: &Listener) -> Vec<String> {
+    if listener.protocol == Protocol::Tcp {
+        return vec![PublicHost::name_of_port(listener.port)];
+    }
+    let mut names: Vec<_> = listener.by_host.names().collect();
+    for server in listener.by_position.values() {
+        names.extend(server.hosts.names().chain(server.named_streams.names()));
+        let streams = server.streams.iter().flat_map(|routes| routes.iter());
+        names.extend(streams.flat_map(|route| route.server_names()).map(str::to_owned));
+    }
+    names
+}
+
+/// A server at which the visitors of a host may enter.
+struct Entry<'a> {
+    address: Address,
+    listener: &'a Listener,
+    position: usize,
+    server: &'a MergedServer,
+}
+
+fn entries<'a>(ingress: &'a impl IngressState, name: &'a str) -> impl Iterator<Item = Entry<'a>> {
+    let tcp_port = PublicHost::port_in(name);
+    ingress.listeners().filter_map(move |(address, listener)| {
+        // A listener for plain TCP takes every connection, which says nothing about any host.
+        if (listener.protocol == Protocol::Tcp).then_some(listener.port) != tcp_port {
+            return None;
+        }
+        let (position, server) = listener.server(name)?;
+        let is_public = !matches!(server.tls, ServerTls::Mesh { .. });
+        is_public.then_some(Entry { address, listener, position, server })
+    })
+}
+
+/// The certificate that a server shows for a host.
+struct Shown<'a> {
+    obstacle: Option<Obstacle>,
+    certificate: Option<&'a Certificate>,
+    source: Option<&'a CredentialSource>,
+    /// All certificates of the server.
+    all: &'a [Certificate],
+}
+
+impl Shown<'_> {
+    /// Returns from when somebody has to act.
+    fn attention_at_ms(&self) -> u64 {
+        self.certificate.filter(|_| self.obstacle.is_none()).map_or(0, Certificate::overdue_at_ms)
+    }
+}
+
+impl<'a> Entry<'a> {
+    fn has_tls(&self) -> bool {
+        self.listener.protocol == Protocol::Tls
+    }
+
+    /// Returns `None` if the server ends no TLS.
+    fn certificate(&self, ingress: &'a impl IngressState, name: &str, now_ms: u64) -> Option<Shown<'a>> {
+        let ServerTls::Terminate(settings) = &self.server.tls else { return None };
+        let all = ingress.certificates(self.address, self.position);
+        let shown = |index, obstacle| Shown {
+            obstacle,
+            certificate: all.get(index),
+            source: settings.certificates.get(index),
+            all,
+        };
+        let covering = all.iter().enumerate().filter(|(_, certificate)| certificate.covers(name));
+        let mut covering = covering.map(|(index, certificate)| shown(index, certificate.obstacle_at(now_ms)));
+        // A handshake takes the first certificate that has the name. The names below a wildcard may take any of them.
+        let chosen = if name.starts_with('*') { covering.min_by_key(Shown::attention_at_ms) } else { covering.next() };
+        let lack = if all.is_empty() { Obstacle::CertificateMissing } else { Obstacle::CertificateMismatch };
+        Some(chosen.unwrap_or_else(|| shown(0, Some(lack))))
+    }
+}
+
+/// Names a credential as users know it.
+fn describe(source: &CredentialSource) -> String {
+    let name = match source {
+        CredentialSource::Files { chain, .. } => return format!("the file {chain}"),
+        CredentialSource::Feed(name) => name,
+    };
+    match (name.split_once(':'), Vec::from_iter(name.split('/')).as_slice()) {
+        // Istio's Secret may be in the namespace of the Gateway or in that of the ingress, so it has only a name here.
+        (Some((_, secret)), _) => format!("Secret {secret}"),
+        (None, [namespace, gateway, listener, _]) => {
+            format!("the Secret of the listener {listener} of Gateway {namespace}/{gateway}")
+        }
+        (None, _) => format!("Secret {name}"),
+    }
+}
+
+/// Adds the routes of one server to the state of a host.
+struct RouteWalk<'a, I> {
+    ingress: &'a I,
+    entry: &'a Entry<'a>,
+    name: &'a str,
+    host: &'a mut PublicHost,
+}
+
+impl<I: IngressState> RouteWalk<'_, I> {
+    /// Returns true if the server has a route for connections to the host.
+    fn streams(&mut self) -> bool {
+        let port = self.entry.server.port;
+        let routes = self.entry.server.streams_for(self.name).unwrap_or_default();
+        let connection =
+            Connection { port, address: None, server_name: Some(self.name), source: self.ingress.source() };
+        let Some(route) = find_stream(&routes, &connection) else { return false };
+        self.add(&route.origin, &route.destinations, port);
+        true
+    }
+
+    /// Returns true if the server has routes for requests to the host, whatever their path.
+    fn requests(&mut self, path: Option<&str>) -> bool {
+        let hosts = self.entry.server.routes(self.name);
+        // A load balancer in front may end all TLS. Its requests then pass the redirect, although they come in plaintext.
+        let is_offloaded = self.ingress.has_trusted_proxies()
+            && self.ingress.listeners().all(|(_, listener)| listener.protocol != Protocol::Tls);
+        let Some(first) = hosts.first().filter(|first| self.entry.has_tls() || is_offloaded || !first.https_redirect)
+        else {
+            return false;
+        };
+        let port = first.port;
+        let is_for_port = |route: &&HttpRoute| {
+            route.matches.is_empty() || route.matches.iter().any(|rule| rule.port.is_none_or(|own| own == port))
+        };
+        let mut routes: Vec<_> = hosts.iter().flat_map(|host| host.table.routes()).filter(is_for_port).collect();
+        let has_routes = !routes.is_empty();
+        if let Some(path) = path {
+            routes = Vec::from_iter(hosts.iter().find_map(|host| self.route_of(host, path)));
+        }
+        for route in routes {
+            self.add_http(route, port);
+        }
+        has_routes
+    }
+
+    fn route_of<'r>(&self, host: &'r VirtualHostRoutes, path: &str) -> Option<&'r HttpRoute> {
+        let request = RequestHead {
+            scheme: if self.entry.has_tls() { "https" } else { "http" },
+            method: "GET",
+            authority: self.name,
+            target: path,
+            port: host.port,
+            headers: &Vec::<(String, String)>::new(),
+            source: self.ingress.source(),
+        };
+        Some(host.table.find(&request)?.route)
+    }
+
+    fn add_http(&mut self, route: &HttpRoute, port: u16) {
+        let actions = route.actions.as_deref();
+        let redirect = actions.and_then(|actions| actions.redirect.as_ref());
+        let response = actions.and_then(|actions| actions.direct_response.as_ref());
+        let leads_to_own_https = redirect.is_some_and(|redirect| {
+            let is_own = |authority: &String| split_authority(authority).0.eq_ignore_ascii_case(self.name);
+            redirect.scheme.as_deref() == Some("https") && redirect.authority.as_ref().is_none_or(is_own)
+        });
+        // The visitor comes back to another listener, which then decides.
+        if leads_to_own_https && !self.entry.has_tls() {
+            return;
+        }
+        if redirect.is_some() || response.is_some_and(|response| response.status < 500) {
+            self.host.obstacle = None;
+        } else {
+            self.add(&route.origin, &route.destinations, port);
+        }
+    }
+
+    fn add(&mut self, origin: &str, destinations: &[WeightedDestination], port: u16) {
+        let host = &mut *self.host;
+        host.obstacle = host.obstacle.and(Some(Obstacle::NoDestination));
+        // An origin is a kind, a name and a rule.
+        let object = origin.split(' ').take(2);
+        let is_known = host.routes.iter().any(|known| known.split(' ').take(2).eq(object.clone()));
+        if !is_known && host.routes.len() < PublicHosts::MAX_NAMES {
+            host.routes.push(origin.to_owned());
+        }
+        let has_weights = destinations.iter().any(|to| to.weight > 0);
+        for (index, to) in destinations.iter().enumerate() {
+            let is_used = if has_weights { to.weight > 0 } else { index == 0 };
+            if !is_used || to.error.is_some() {
+                continue;
+            }
+            if host.services.len() < PublicHosts::MAX_NAMES {
+                host.services.insert(to.part_of.as_deref().unwrap_or(&to.service).clone());
+            }
+            if host.obstacle.is_some() && self.ingress.has_endpoint(to, port) {
+                host.obstacle = None;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

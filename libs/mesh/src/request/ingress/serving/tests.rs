@@ -1,0 +1,164 @@
+//! Hosts at ingresses whose service `shop/up` has endpoints. All certificates are for `*.shop.test`, from 100 to 200 ms.
+
+use super::*;
+use crate::{
+    model::{
+        Actions, DirectResponse, HttpMatch, Redirect, RedirectPort, StreamMatch, StreamRoute, StringMatch,
+        ingress::{Api, Ingress, Server, ServerRoutes, Termination, VirtualHost},
+    },
+    request::ingress::listeners,
+};
+
+const WWW: &str = "www.shop.test";
+const NOW_MS: u64 = 150;
+
+struct Sample {
+    listeners: BTreeMap<Address, Listener>,
+    certificates: Vec<Certificate>,
+    labels: BTreeMap<String, String>,
+    has_trusted_proxies: bool,
+}
+
+impl Sample {
+    fn new(api: Api, servers: Vec<Server>) -> Self {
+        Self {
+            listeners: listeners(vec![&Ingress { api, servers, ..Ingress::default() }], |_, port| port),
+            certificates: vec![Certificate::new(vec!["*.shop.test".into()], 100, 200)],
+            labels: BTreeMap::new(),
+            has_trusted_proxies: false,
+        }
+    }
+
+    fn obstacle(&self, host: &str) -> Option<Obstacle> {
+        check(self, host, None, NOW_MS).obstacle
+    }
+}
+
+impl IngressState for Sample {
+    fn listeners(&self) -> impl Iterator<Item = (Address, &Listener)> {
+        self.listeners.iter().map(|(address, listener)| (*address, listener))
+    }
+
+    fn certificates(&self, _: Address, _: usize) -> &[Certificate] {
+        &self.certificates
+    }
+
+    fn has_endpoint(&self, to: &WeightedDestination, _: u16) -> bool {
+        to.service.to_string() == "shop/up"
+    }
+
+    fn has_trusted_proxies(&self) -> bool {
+        self.has_trusted_proxies
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source { namespace: "isthmus-system", labels: &self.labels }
+    }
+}
+
+fn route(prefix: &str, service: &str) -> HttpRoute {
+    HttpRoute {
+        matches: vec![HttpMatch { uri: Some(StringMatch::Prefix(prefix.into())), ..HttpMatch::default() }],
+        destinations: vec![WeightedDestination::new(service.parse().unwrap())],
+        ..HttpRoute::default()
+    }
+}
+
+fn http(host: &str, routes: Vec<HttpRoute>) -> Server {
+    let hosts = vec![host.to_owned()];
+    let routes = ServerRoutes::Http(vec![VirtualHost { hosts: hosts.clone(), routes }]);
+    Server { port: 80, hosts, routes, ..Server::default() }
+}
+
+fn https(host: &str, routes: Vec<HttpRoute>) -> Server {
+    let certificates = vec![CredentialSource::Feed("shop:www".into())];
+    let tls = ServerTls::Terminate(Termination { certificates, ..Termination::default() }.into());
+    Server { port: 443, tls, ..http(host, routes) }
+}
+
+fn up() -> Vec<HttpRoute> {
+    vec![route("/", "shop/up")]
+}
+
+#[test]
+fn a_host_needs_a_listener_and_a_route_however_it_is_written() {
+    for api in [Api::Istio, Api::GatewayApi] {
+        assert_eq!(Sample::new(api, vec![]).obstacle(WWW), Some(Obstacle::NoListener));
+        let ingress = Sample::new(api, vec![http(WWW, up()), http("*.eu.test", up()), http("bare.test", vec![])]);
+        for host in [WWW, "WWW.Shop.Test", "www.shop.test.:8080", "a.b.eu.test"] {
+            assert_eq!(ingress.obstacle(host), None, "{host}");
+        }
+        assert_eq!(ingress.obstacle("eu.test"), Some(Obstacle::NoListener));
+        assert_eq!(ingress.obstacle("bare.test"), Some(Obstacle::NoRoute));
+    }
+}
+
+#[test]
+fn a_bad_certificate_fails_its_host_although_another_port_serves_it() {
+    let mut ingress = Sample::new(Api::Istio, vec![http("*", up()), https("*", up())]);
+    assert_eq!(ingress.obstacle(WWW), None);
+    assert_eq!(check(&ingress, WWW, None, 99).obstacle, Some(Obstacle::CertificateNotYetValid));
+    assert_eq!(check(&ingress, WWW, None, 200).obstacle, Some(Obstacle::CertificateExpired));
+    assert_eq!(ingress.obstacle("a.b.shop.test"), Some(Obstacle::CertificateMismatch));
+    ingress.certificates.clear();
+    assert_eq!(ingress.obstacle(WWW), Some(Obstacle::CertificateMissing));
+    assert_eq!(check(&ingress, WWW, None, NOW_MS).credential, "Secret www");
+    let unrelated = Sample::new(Api::Istio, vec![http("plain.test", up()), https("*", vec![])]);
+    assert_eq!(unrelated.obstacle("plain.test"), None);
+}
+
+#[test]
+fn one_route_with_an_endpoint_is_enough_unless_a_path_chooses_another() {
+    let ingress = Sample::new(Api::Istio, vec![http(WWW, vec![route("/cart", "shop/down"), route("/a", "shop/up")])]);
+    let at = |path| check(&ingress, WWW, path, NOW_MS).obstacle;
+    assert_eq!([at(None), at(Some("/a?b"))], [None, None]);
+    assert_eq!([at(Some("/cart/1")), at(Some("/"))], [Some(Obstacle::NoDestination), Some(Obstacle::NoRoute)]);
+}
+
+#[test]
+fn own_answers_count_except_errors_and_redirects_to_https() {
+    let with = |actions: Actions| {
+        let route = HttpRoute { actions: Some(actions.into()), ..HttpRoute::default() };
+        Sample::new(Api::GatewayApi, vec![http(WWW, vec![route])]).obstacle(WWW)
+    };
+    let redirect = |authority| {
+        let scheme = Some("https".into());
+        let redirect = Redirect { status: 301, scheme, authority, port: RedirectPort::Scheme, path: None };
+        with(Actions { redirect: Some(redirect), ..Actions::default() })
+    };
+    let respond =
+        |status| with(Actions { direct_response: Some(DirectResponse { status, body: vec![] }), ..Actions::default() });
+    assert_eq!([redirect(Some("other.test".into())), redirect(None)], [None, Some(Obstacle::NoRoute)]);
+    assert_eq!([respond(200), respond(503)], [None, Some(Obstacle::NoDestination)]);
+    let redirecting = Server { https_redirect: true, ..http(WWW, up()) };
+    assert_eq!(Sample::new(Api::Istio, vec![redirecting.clone()]).obstacle(WWW), Some(Obstacle::NoRoute));
+    let offloaded = Sample { has_trusted_proxies: true, ..Sample::new(Api::Istio, vec![redirecting.clone()]) };
+    assert_eq!(offloaded.obstacle(WWW), None);
+    assert_eq!(Sample::new(Api::Istio, vec![redirecting, https(WWW, up())]).obstacle(WWW), None);
+}
+
+#[test]
+fn passthrough_needs_no_certificate_and_plain_tcp_has_no_hosts() {
+    let server = |port, tls, sni_hosts| {
+        let matches = vec![StreamMatch { sni_hosts, ..StreamMatch::default() }];
+        let route = StreamRoute { matches, destinations: route("/", "shop/up").destinations, origin: String::new() };
+        Server { port, tls, routes: ServerRoutes::Stream(vec![route]), ..http("*", vec![]) }
+    };
+    let servers =
+        vec![server(443, ServerTls::Passthrough, vec!["db.test".into()]), server(25, ServerTls::None, vec![])];
+    let ingress = Sample::new(Api::GatewayApi, servers);
+    assert_eq!(ingress.obstacle(WWW), Some(Obstacle::NoRoute));
+    let served = survey(&ingress, &BTreeMap::new(), NOW_MS).hosts.into_iter().filter(|host| host.obstacle.is_none());
+    assert_eq!(Vec::from_iter(served.map(|host| host.name)), ["db.test", "port 25"]);
+    let counted = ingress.listeners.values().filter_map(|listener| name_at(listener, "DB.test"));
+    assert_eq!(Vec::from_iter(counted), ["port 25", "db.test"]);
+}
+
+#[test]
+fn bad_certificates_and_visited_hosts_are_not_cut_off() {
+    let mut servers: Vec<_> = (0..PublicHosts::MAX_HOSTS).map(|number| http(&format!("{number}.test"), up())).collect();
+    servers.extend([http(WWW, up()), https("zoo.test", up())]);
+    let all = survey(&Sample::new(Api::Istio, servers), &[(WWW.to_owned(), 5.0)].into(), NOW_MS);
+    assert!(all.has_ingress && !all.is_complete);
+    assert_eq!([&all.hosts[0].name, &all.hosts[1].name], ["zoo.test", WWW]);
+}

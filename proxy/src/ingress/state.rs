@@ -1,0 +1,100 @@
+//! The listeners, certificates and endpoints of an ingress at one moment, for [`isthmus_mesh::request::ingress::serving`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use isthmus_mesh::{
+    model::{ClusterHealth, WeightedDestination},
+    name::{HostScope, ServiceName},
+    public_host::Certificate,
+    request::{
+        ingress::{Address, Listener, serving::IngressState},
+        priority::PriorityList,
+        route::{Source, destination_port},
+    },
+};
+
+use crate::{
+    snapshot::{ServiceState, Snapshot},
+    tls::servers::Table,
+    worker::Shared,
+};
+
+pub(super) struct State {
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) table: Arc<Table>,
+    /// The listeners whose ports could not be opened.
+    pub(super) unbound: BTreeSet<Address>,
+    pub(super) namespace: String,
+    pub(super) labels: Arc<BTreeMap<String, String>>,
+}
+
+impl State {
+    pub(super) fn of(shared: &Shared) -> Self {
+        Self {
+            snapshot: shared.snapshot.load_full(),
+            table: shared.servers.table.load_full(),
+            unbound: shared.servers.unbound.lock().clone(),
+            namespace: shared.config.namespace.clone(),
+            labels: shared.labels.current(),
+        }
+    }
+
+    /// Returns true if nothing has changed between the two. New labels make a new snapshot.
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.snapshot, &other.snapshot)
+            && Arc::ptr_eq(&self.table, &other.table)
+            && self.unbound == other.unbound
+    }
+
+    /// Returns true if the ingress can reach some endpoint of a service.
+    pub(super) fn reaches(&self, service: &ServiceName, scope: HostScope) -> bool {
+        let Some(state) = self.snapshot.service(service) else { return false };
+        state.priorities(None).is_some_and(|all| has_destination(&all.for_scope(scope_of(&state, scope)).list))
+    }
+}
+
+impl IngressState for State {
+    fn listeners(&self) -> impl Iterator<Item = (Address, &Listener)> {
+        let open = self.table.ports.iter().filter(|(address, _)| !self.unbound.contains(address));
+        open.map(|(address, port)| (*address, &*port.listener))
+    }
+
+    fn certificates(&self, address: Address, server: usize) -> &[Certificate] {
+        let acceptor = self.table.ports.get(&address).and_then(|port| port.acceptor(server));
+        acceptor.map_or(&[], |acceptor| &acceptor.certificates)
+    }
+
+    fn has_endpoint(&self, to: &WeightedDestination, port: u16) -> bool {
+        let Some(state) = self.snapshot.routable(&to.service) else { return false };
+        let Ok(port) = destination_port(to, &state.service, port) else { return false };
+        let Some(priorities) = state.priorities(to.subset.as_deref()) else { return false };
+        let scope = to.scope.unwrap_or(HostScope::ClusterSet);
+        has_destination(&priorities.for_port(port).for_scope(scope_of(&state, scope)).list)
+            // A part of a rollout fails over as its whole service does.
+            || to.part_of.as_ref().is_some_and(|whole| self.reaches(whole, scope))
+    }
+
+    fn has_trusted_proxies(&self) -> bool {
+        self.table.settings.topology.num_trusted_proxies > 0
+    }
+
+    fn source(&self) -> Source<'_> {
+        Source { namespace: &self.namespace, labels: &self.labels }
+    }
+}
+
+/// Only an exported or imported service has a name in the clusterset.
+fn scope_of(state: &ServiceState, asked: HostScope) -> HostScope {
+    if state.service.clusterset { state.effective_scope(asked) } else { HostScope::Cluster }
+}
+
+/// Returns true if a request would find an endpoint. A cluster that is down keeps its last known endpoints.
+fn has_destination(list: &PriorityList) -> bool {
+    let Some(first) = list.choose(0) else { return false };
+    let mut order =
+        std::iter::once(first).chain(list.fallbacks(first)).filter_map(|index| list.priorities().get(index));
+    order.any(|priority| !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown))
+}
