@@ -35,7 +35,7 @@ use std::{
 use isthmus_config::compile::{FailoverByService, Resources};
 use isthmus_mesh::{
     failover::steering::SavedState,
-    model::{self, ConnectionRules, Drained, Resource, SpillRules},
+    model::{self, ConnectionRules, Resource, SpillRules},
     name::{ClusterName, ServiceName},
     statement::{ClusterInfo, Content, Heartbeat, operation::Operation},
 };
@@ -296,8 +296,6 @@ impl Failover {
             self.set_resource(&key, Some(resource));
             self.set_resource(&SpillRules::key(service), rules.map(Resource::SpillRules));
         }
-        let drained = Some(self.operations.drained(now)).filter(|drained| *drained != Drained::default());
-        self.set_resource(Drained::KEY, drained.map(Resource::Drained));
     }
 
     /// Replaces or removes a resource. An equal one keeps its allocation, by which the feed knows that it is unchanged.

@@ -39,6 +39,7 @@ fn detached_mesh_answers_commands_and_stops_cleanly() {
     a_fault_lasts_until_it_is_undone(&mesh);
     crashed_processes_restart_and_killed_ones_stay_down(&mesh);
     rejected_file_is_shown_in_config_and_status(&mesh);
+    a_drain_does_not_withdraw_the_only_ingress(&mesh);
     diagnostics::log_levels_change_and_return(&mesh);
     diagnostics::a_report_has_the_state_and_no_secret(&mesh);
     assert!(mesh.run_ok(&["down"]).starts_with("the mesh has stopped"));
@@ -57,6 +58,18 @@ fn the_ingress_serves_the_page() {
         let response = std::io::read_to_string(stream).unwrap();
         if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(response) }
     });
+}
+
+fn a_drain_does_not_withdraw_the_only_ingress(mesh: &TestMesh) {
+    eventually("the drain names the last ingress", || {
+        let output = mesh.run_ok(&["cluster", "drain", "us-east", "--over", "0s", "-o", "json"]);
+        if output.contains("has the last ingress") { Ok(()) } else { Err(output) }
+    });
+    let mut stream = TcpStream::connect("127.144.80.1:15021").unwrap();
+    stream.write_all(b"GET /healthz/serving HTTP/1.1\r\nHost: any\r\nConnection: close\r\n\r\n").unwrap();
+    let response = std::io::read_to_string(stream).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    mesh.run_ok(&["cluster", "undrain", "us-east"]);
 }
 
 fn a_fault_lasts_until_it_is_undone(mesh: &TestMesh) {

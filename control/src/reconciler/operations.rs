@@ -73,6 +73,7 @@ impl Reconciler {
             &self.health,
         );
         warnings.extend(self.zone_drain_warnings(&operation.action));
+        warnings.extend(self.last_ingress_warning(&operation.action));
         let (name, quorum) = (operation.name.clone(), self.has_quorum());
         let Operation { action, author, reason, .. } = &operation;
         tracing::info!(operation = %action, author, reason, quorum, "an operator has started an operation");

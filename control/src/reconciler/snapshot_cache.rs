@@ -10,9 +10,11 @@ use bytes::Bytes;
 use isthmus_config::compile::Resources;
 use isthmus_mesh::{
     changed_keys::is_same,
-    model::{Endpoints, Resource},
+    model::{Drained, Endpoints, Resource},
+    request::ingress::Withdrawal,
 };
 use isthmus_wire::buckets;
+use serde::Serialize;
 
 pub use self::{
     bucket::{Audience, Bucket, Difference},
@@ -83,7 +85,9 @@ impl SnapshotCache {
         let mut removals = vec![];
         for (key, resource) in changes {
             match resource {
-                Some(resource) => upserts.push((self.encode(key, resource)?, encode_for_gateways(resource)?)),
+                Some(resource) => {
+                    upserts.push((self.encode(key, resource, &**resource)?, encode_for_gateways(resource)?))
+                }
                 None => removals.push(key),
             }
         }
@@ -95,10 +99,39 @@ impl SnapshotCache {
         Ok(count)
     }
 
-    /// Encodes a resource for the next version of the snapshot.
-    fn encode(&self, key: &Arc<str>, resource: &Arc<Resource>) -> Result<Arc<VersionedResource>, serde_json::Error> {
+    /// Replaces the resource that tells ingresses of drains. Returns the number of resources that changed.
+    pub(super) fn set_drained(&mut self, drained: Drained, withdrawal: &Withdrawal) -> Result<u64, serde_json::Error> {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            #[serde(flatten)]
+            resource: &'a Resource,
+            #[serde(flatten)]
+            withdrawal: &'a Withdrawal,
+        }
+        let resource = (drained != Drained::default()).then(|| Arc::new(Resource::Drained(drained)));
+        let encode =
+            |resource: &Arc<Resource>| self.encode(&Drained::KEY.into(), resource, &Body { resource, withdrawal });
+        let next = resource.as_ref().map(encode).transpose()?;
+        if next.as_ref().map(|next| next.version) == self.snapshot.get(Drained::KEY).map(|known| known.version) {
+            return Ok(0);
+        }
+        self.snapshot.version += 1;
+        match next {
+            Some(next) => self.snapshot.insert(next, None),
+            None => self.snapshot.remove(Drained::KEY),
+        }
+        Ok(1)
+    }
+
+    /// Encodes a resource for the next version of the snapshot. `body` is what clients get.
+    fn encode(
+        &self,
+        key: &Arc<str>,
+        resource: &Arc<Resource>,
+        body: &impl Serialize,
+    ) -> Result<Arc<VersionedResource>, serde_json::Error> {
         // The copy has no spare capacity, of which the encoder leaves up to half.
-        let json = Bytes::copy_from_slice(&serde_json::to_vec(resource)?);
+        let json = Bytes::copy_from_slice(&serde_json::to_vec(body)?);
         Ok(Arc::new(VersionedResource {
             key: Arc::clone(key),
             changed_at: self.snapshot.version + 1,

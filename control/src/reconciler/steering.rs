@@ -75,7 +75,10 @@ impl Reconciler {
             decisions: self.failover.resources().clone(),
             node_pods: self.compiled.node_pods.clone(),
         };
-        self.snapshot_cache.update(&resources).unwrap_or_else(|error| {
+        let (drained, withdrawal) = self.drain_of_ingresses();
+        let cache = &mut self.snapshot_cache;
+        let changed = cache.update(&resources).and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal)?));
+        changed.unwrap_or_else(|error| {
             tracing::error!(%error, "a resource cannot be encoded; the previous configuration stays active");
             0
         })
