@@ -122,7 +122,7 @@ TRUST = [
         "s",
     ),
     Panel(
-        "Authority and webhook",
+        "Authority, webhook and ingresses",
         "Time until their certificates expire.",
         time_left('isthmus_certificate_expiry_timestamp_seconds{certificate!="leaf"}', "certificate"),
         "s",

@@ -108,6 +108,21 @@ tests:
             exp_annotations:
               summary: shop/db is used in west, which its constraints rule out
               runbook: docs/alerts/residency-broken.md
+  - name: IsthmusStandbyNotReady
+    interval: 1m
+    input_series:
+      - series: 'isthmus_control_problems{instance="a",level="warning",kind="standbyFails",cluster="west",service="shop/cart"}'
+        values: 1x70
+    alert_rule_test:
+      - {alertname: IsthmusStandbyNotReady, eval_time: 59m}
+      - {alertname: IsthmusMeshProblem, eval_time: 59m}
+      - alertname: IsthmusStandbyNotReady
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: warning, kind: standbyFails, cluster: west, service: shop/cart}
+            exp_annotations:
+              summary: west is not ready to take over shop/cart
+              runbook: docs/alerts/standby-not-ready.md
   - name: IsthmusMeshProblem
     interval: 1m
     input_series:
@@ -187,6 +202,25 @@ tests:
             exp_annotations:
               summary: The certificate authority of east expires within 30 days
               runbook: docs/alerts/authority-expiring.md
+  - name: IsthmusPublicCertificateExpiring
+    interval: 1m
+    input_series:
+      - *component
+      # Of 90 days, 20 are left, and then 10.
+      - series: 'isthmus_certificate_expiry_timestamp_seconds{job="mesh",instance="a",certificate="public"}'
+        values: 1728000x29 864000x30
+      - series: 'isthmus_certificate_start_timestamp_seconds{job="mesh",instance="a",certificate="public"}'
+        values: -6048000x29 -6912000x30
+    alert_rule_test:
+      - {alertname: IsthmusPublicCertificateExpiring, eval_time: 44m}
+      - {alertname: IsthmusCertificateNotRenewed, eval_time: 46m}
+      - alertname: IsthmusPublicCertificateExpiring
+        eval_time: 46m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east}
+            exp_annotations:
+              summary: A certificate of an ingress in east is in the last sixth of its life, or has expired
+              runbook: docs/alerts/public-certificate-expiring.md
   - name: IsthmusConfigurationRejected
     interval: 1m
     input_series:

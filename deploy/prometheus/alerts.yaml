@@ -69,13 +69,25 @@ groups:
         annotations:
           summary: "{{ $labels.service }} is used in {{ $labels.cluster }}, which its constraints rule out"
           runbook: docs/alerts/residency-broken.md
+      # This is a forecast, and a change may take a while to reach all clusters.
+      - alert: IsthmusStandbyNotReady
+        expr: |
+          max by (kind, cluster, service) (
+            isthmus_control_problems{level="warning", kind=~"standbyFails|standbyUnprotected"}
+          ) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} is not ready to take over {{ $labels.service }}"
+          runbook: docs/alerts/standby-not-ready.md
       # This covers every kind of problem, also those of later releases, except the kinds that have an alert of their own.
       - alert: IsthmusMeshProblem
         expr: |
           max by (kind, cluster, service) (
             isthmus_control_problems{
               level="warning",
-              kind!~"twoPrimaries|standbyOpen|noActiveCluster|residencyBroken|noQuorum|packetLoss|authorityExpiring"
+              kind!~"twoPrimaries|standbyOpen|noActiveCluster|residencyBroken|noQuorum|packetLoss|authorityExpiring",
+              kind!~"publicCertificateExpiring|standbyFails|standbyUnprotected"
             }
           ) > 0
         for: 5m
@@ -128,6 +140,18 @@ groups:
         annotations:
           summary: "The certificate authority of {{ $labels.local_cluster }} expires within 30 days"
           runbook: docs/alerts/authority-expiring.md
+      - alert: IsthmusPublicCertificateExpiring
+        expr: |
+          min by (local_cluster) (
+            (isthmus_certificate_expiry_timestamp_seconds{certificate="public"} - time())
+            / (isthmus_certificate_expiry_timestamp_seconds - isthmus_certificate_start_timestamp_seconds)
+            * on (job, instance) group_left (local_cluster) isthmus_component_info
+          ) < 1 / 6
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of an ingress in {{ $labels.local_cluster }} is in the last sixth of its life, or has expired"
+          runbook: docs/alerts/public-certificate-expiring.md
       - alert: IsthmusConfigurationRejected
         expr: |
           max by (local_cluster) (

@@ -81,8 +81,9 @@ fn leaf_findings(certificates: &Certificates, now: i64) -> Vec<Finding> {
             unreachable.push(of_pod.pod.as_str());
             continue;
         };
-        // The certificate of the authority is checked with the roots.
-        for row in list_at(rows, "").iter().filter(|row| text_at(row, "/certificate") != "authority") {
+        // The certificate of the authority is checked with the roots, and public certificates by the diagnosis.
+        let is_leaf = |row: &&Value| !matches!(text_at(row, "/certificate"), "authority" | "public");
+        for row in list_at(rows, "").iter().filter(is_leaf) {
             match overdue_finding(&of_pod.pod, row, now) {
                 Some(finding) => findings.push(finding),
                 None => {

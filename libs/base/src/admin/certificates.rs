@@ -29,7 +29,7 @@ pub struct Certificates(Arc<Mutex<Vec<(&'static str, ReadCertificate)>>>);
 /// One certificate, as `GET /certificates` shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// `leaf`, `authority`, `webhook` or `istio`.
+    /// `leaf`, `authority`, `webhook`, `istio` or `public`.
     pub certificate: &'static str,
     /// Unix time in seconds.
     pub not_before: u64,

@@ -77,7 +77,7 @@ fn not_renewed(cluster: &str, lifetime_ms: u64, silent_ms: u64) -> Option<Sympto
 }
 
 /// Formats a time in its largest suitable unit.
-fn span(ms: u64) -> String {
+pub(super) fn span(ms: u64) -> String {
     match ms / 1000 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),
