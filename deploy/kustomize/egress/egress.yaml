@@ -41,12 +41,14 @@ metadata:
     app.kubernetes.io/part-of: isthmus
     app.kubernetes.io/version: "0.5.0"
     istio: egressgateway
+    app: istio-egressgateway
 spec:
   ports: [{"name":"http","port":80,"protocol":"TCP","targetPort":8080},{"name":"https","port":443,"protocol":"TCP","targetPort":8443}]
   selector:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: egress
     istio: egressgateway
+    app: istio-egressgateway
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -41,6 +41,7 @@ metadata:
     app.kubernetes.io/part-of: isthmus
     app.kubernetes.io/version: "0.5.0"
     istio: ingressgateway
+    app: istio-ingressgateway
 spec:
   ports: [{"name":"status-port","port":15021,"protocol":"TCP","targetPort":15021},{"name":"http","port":80,"protocol":"TCP","targetPort":8080},{"name":"https","port":443,"protocol":"TCP","targetPort":8443}]
   type: "LoadBalancer"
@@ -48,6 +49,7 @@ spec:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: ingress
     istio: ingressgateway
+    app: istio-ingressgateway
 ---
 apiVersion: apps/v1
 kind: Deployment

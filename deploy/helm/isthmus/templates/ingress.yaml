@@ -47,6 +47,7 @@ metadata:
   labels:
     {{- include "isthmus.labels" $role | nindent 4 }}
     istio: {{ toYaml $names.istio }}
+    app: {{ toYaml $names.app }}
   {{- with $values.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
@@ -74,6 +75,10 @@ spec:
   selector:
     {{- include "isthmus.selector" $role | nindent 4 }}
     istio: {{ toYaml $names.istio }}
+    {{- /* ExternalDNS compares this selector with that of a Gateway. If podLabels replaces the label, it would select no pod. */}}
+    {{- if not (hasKey ($values.podLabels | default dict) "app") }}
+    app: {{ toYaml $names.app }}
+    {{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment

@@ -42,6 +42,7 @@ fn only_the_ingress_takes_the_names_and_ports_of_istios_chart() {
     find("Service isthmus-system/istio-egressgateway");
     let service = find("Service istio-ingress/istio-edge");
     assert_eq!(service["spec"]["selector"]["istio"], "edge");
+    assert_eq!(service["spec"]["selector"]["app"], "istio-edge", "ExternalDNS compares it with that of a Gateway");
     assert_eq!(service["spec"]["ports"][2]["targetPort"], 443);
     let pod = &find("Deployment istio-ingress/isthmus-ingress")["spec"]["template"];
     assert_eq!(pod["metadata"]["labels"]["app"], "istio-edge");
