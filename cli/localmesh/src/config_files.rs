@@ -59,7 +59,7 @@ fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result
         }
     }
     // The examples would refer to services that do not exist.
-    if plan.clusters.iter().all(|cluster| cluster.workloads.is_empty()) {
+    if !plan.clusters.iter().any(ClusterPlan::has_demo) {
         return Ok(());
     }
     write_examples(cluster, &state.config_dir(name))

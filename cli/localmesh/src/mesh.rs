@@ -186,7 +186,7 @@ impl Mesh {
             attempts::repeat(|| federation::join(federation_admin_address(cluster), &token, &[])).await?;
             step(format!("{} joined with a token of {}", cluster.name, first.name));
         }
-        if first.workloads.is_empty() {
+        if !first.has_demo() {
             step("waiting until all clusters reach each other".to_owned());
             self.wait_until_converged().await?;
         } else {

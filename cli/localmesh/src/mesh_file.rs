@@ -61,6 +61,8 @@ pub struct MeshFile {
     /// The paths in the file start here.
     directory: PathBuf,
     clusters: Vec<ClusterPlan>,
+    /// True if every cluster has an ingress.
+    has_ingress: bool,
     /// In the order of their starts.
     programs: Vec<Program>,
     /// The texts that every cluster gets as its configuration, by file name.
@@ -137,7 +139,7 @@ impl MeshFile {
             clusters.len() == self.clusters.len(),
             "the clusters do not fit into the addresses from {first_number} on; choose a lower --first-number"
         );
-        Ok(Plan { clusters, ..bookinfo::without_workloads(0, first_number)? })
+        Ok(Plan { clusters, ..bookinfo::without_workloads(0, first_number)? }.with_ingress(self.has_ingress))
     }
 
     fn add(&mut self, document: &Document, variables: &Variables<'_>) -> Result<(), Mistake> {
@@ -146,6 +148,7 @@ impl MeshFile {
             Ok(())
         })?;
         document.clusters.value.iter().try_for_each(|entry| at(entry, |entry| self.add_cluster(&entry.0)))?;
+        self.has_ingress = document.ingress;
         let entries: Vec<_> = document.programs.iter().map(|entry| &entry.0).collect();
         self.programs = order::sort(self.read_programs(&entries, variables)?, &entries)?;
         document.config.iter().try_for_each(|path| at(path, |path| self.add_config(path)))

@@ -195,10 +195,16 @@ impl ClusterPlan {
         self.workloads.is_empty() && self.gateways == 0
     }
 
-    /// The workload without an application.
+    /// Returns true if the plan has other workloads than an ingress. The programs of a mesh file are added later.
+    #[must_use]
+    pub fn has_demo(&self) -> bool {
+        self.workloads.iter().any(|workload| !workload.is_ingress())
+    }
+
+    /// The workload without an application, other than the ingress.
     #[must_use]
     pub fn client_workload(&self) -> Option<&WorkloadPlan> {
-        self.workloads.iter().find(|workload| workload.app.is_none())
+        self.workloads.iter().find(|workload| workload.app.is_none() && !workload.is_ingress())
     }
 
     /// Name and address of each gateway process.
@@ -260,7 +266,7 @@ impl Plan {
         self
     }
 
-    /// Returns the plan with or without an ingress in each cluster that has workloads.
+    /// Returns the plan with or without an ingress in each cluster that is no witness.
     #[must_use]
     pub fn with_ingress(mut self, is_wanted: bool) -> Self {
         for cluster in self.clusters.iter_mut().filter(|cluster| !cluster.is_witness()) {

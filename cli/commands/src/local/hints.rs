@@ -21,13 +21,14 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
     let Some(first) = plan.clusters.first() else { return String::new() };
     let client = first.client_workload().map_or_else(String::new, |client| first.address_of(client).to_string());
     let control = first.addresses().control();
-    if first.workloads.is_empty() {
+    if !first.has_demo() {
         // The mesh has just written this file, and the other hints hold without it.
         let added = state.added_workloads().unwrap_or_default();
         return format!(
-            "{}dashboard: http://{control}:{}/\ntry next:\n{}{}  isthmus clusters; isthmus services; isthmus federation status\n\
+            "{}{}dashboard: http://{control}:{}/\ntry next:\n{}{}  isthmus clusters; isthmus services; isthmus federation status\n\
              state and logs: {}\n",
             program_lines(&added),
+            ingress_lines(plan),
             ports::DASHBOARD,
             alias_command(state),
             program_commands(&added),
@@ -55,7 +56,7 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
          \x20 dig @{control} -p {dns_port} {service}.{domain}\n\
          \x20 isthmus edges --once; isthmus trace curl@{name} {service}.bookinfo\n\
          \x20 isthmus clusters; isthmus services; isthmus endpoints reviews.bookinfo; isthmus proxy-status\n\
-         \x20 isthmus failover status; isthmus failover simulate --down {last}\n\
+         \x20 isthmus failover status; isthmus failover simulate\n\
          \x20 isthmus cluster drain {last} --over 10s; isthmus cluster undrain {last}\n\
          \x20 isthmus cluster kill {last}; isthmus cluster start {last}\n\
          \x20 isthmus cluster fault {name} reviews hang    # or fail, or overload; none undoes it\n\
@@ -66,6 +67,16 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
         network_commands(plan, last),
         state.path().display()
     )
+}
+
+/// Returns a line with the addresses of each ingress.
+fn ingress_lines(plan: &Plan) -> String {
+    let [(_, http), (_, https)] = TARGET_PORTS;
+    let lines = plan.clusters.iter().filter_map(|cluster| {
+        let address = cluster.address_of(cluster.ingress()?);
+        Some(format!("ingress of {}: http://{address}:{http}/, and TLS on port {https}\n", cluster.name))
+    });
+    lines.collect()
 }
 
 fn programs(added: &[AddedWorkload]) -> impl DoubleEndedIterator<Item = &WorkloadSpec> {

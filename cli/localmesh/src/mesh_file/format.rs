@@ -24,6 +24,8 @@ pub(super) struct Document {
     pub(super) programs: Vec<Extensible<ProgramEntry>>,
     #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) config: Vec<Spanned<PathBuf>>,
+    #[serde(default)]
+    pub(super) ingress: bool,
 }
 
 impl Document {

@@ -37,6 +37,14 @@ fn copies_are_spread_over_zones_and_commands_stay_as_written() {
 }
 
 #[test]
+fn an_ingress_in_every_cluster_does_not_bring_the_demo() {
+    assert!(load(VALID).unwrap().plan(1).unwrap().clusters[0].ingress().is_none());
+    for cluster in load(&format!("{VALID}ingress: true")).unwrap().plan(1).unwrap().clusters {
+        assert!(cluster.ingress().is_some() && !cluster.has_demo() && cluster.client_workload().is_none());
+    }
+}
+
+#[test]
 fn each_mistake_is_reported_with_its_line() {
     let mistakes = [
         ("[a, b]", "['${HOME}']", 2, "not a region or a zone"),
