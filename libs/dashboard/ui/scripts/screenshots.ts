@@ -7,6 +7,8 @@ import { LocalMesh } from "../tests/support/mesh";
 const FIRST_NUMBER = 204;
 /** The plots need a past. */
 const [HEALTHY_MS, FAILED_MS] = [120_000, 50_000];
+/** A finding appears and ends within this time. */
+const FINDINGS_MS = 30_000;
 
 const browser = await chromium.launch(launchOptions);
 const mesh = new LocalMesh(FIRST_NUMBER);
@@ -31,6 +33,19 @@ try {
   mesh.load("eu-west", "details", "/details/0", 9);
   await sleep(HEALTHY_MS);
   await shoot("simulation", "failover?down=us-west", ".capacity", "light", 720);
+  const repairs = [
+    mesh.protect("us-east", "ratings", "ratings-callers", {
+      rules: [{ from: [{ source: { serviceAccounts: ["bookinfo/bookinfo-reviews"] } }] }],
+    }),
+    mesh.protect("eu-west", "reviews", "no-admin", {
+      action: "DENY",
+      rules: [{ to: [{ operation: { paths: ["/admin*"] } }] }],
+    }),
+  ];
+  await sleep(FINDINGS_MS);
+  await shoot("readiness", "readiness?lost=region:eu-west", ".finding", "light", 720);
+  for (const repair of repairs) repair();
+  await sleep(FINDINGS_MS);
   await mesh.run("cluster", "kill", "eu-west");
   await sleep(FAILED_MS);
   await shoot("mesh", "", "canvas", "dark", 900);

@@ -68,6 +68,8 @@ test("a forecast is dangerous if it loses a service that was served, or adds to 
         clusters: [],
         overloads: route.then_rps === 99 ? [{ service: "shop/db", cluster: "b", then_rps: 99, capacity_rps: 50 }] : [],
         silent: [],
+        visitors: [],
+        readiness: { state: "ready", findings: [], omitted: 0 },
         not_applied_to: [],
         needed_by: { "shop/db": ["shop/web"] },
         rows: [

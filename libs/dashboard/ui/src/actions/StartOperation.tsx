@@ -4,19 +4,22 @@ import type { ComponentChildren } from "preact";
 import { request } from "../api/client";
 import { isStale } from "../api/live";
 import { meshProblems, useSimulation } from "../api/routes";
-import type { OperationKind, OperationStarted, Simulation } from "../api/types";
-import { Field, Select } from "../components/Fields";
+import type { OperationKind, OperationStarted, SimulationPage } from "../api/types";
+import { Checkbox, Field, Select } from "../components/Fields";
+import { Findings } from "../components/Findings";
 import { ForecastLoads, ForecastSummary } from "../components/Forecast";
 import { Loaded } from "../components/Loaded";
 import { parseDuration } from "../model/commands";
 import { forecast } from "../model/forecast";
 import { listed, sentence } from "../model/format";
-import { describe, KINDS, startCommand } from "../model/operations";
+import { describe, KINDS, startCommand, type Operation } from "../model/operations";
+import { isObstacle } from "../model/readiness";
 import { ActionButton } from "./ActionButton";
 import { Confirm } from "./Confirm";
 
 const DURATION_HINT = "Write it like 30s, 10m or 2h.";
 const MAX_LOADS = 5;
+const FIRST_FINDINGS = 2;
 
 interface Props {
   kind: OperationKind;
@@ -35,12 +38,13 @@ function report(noun: string, { local, not_applied_to, warnings }: OperationStar
 }
 
 /** The forecast, with the clusters whose load changes most. */
-function Effect({ simulation }: { simulation: Simulation }) {
-  const change = (row: Simulation["clusters"][number]) => Math.abs((row.then_rps ?? 0) - (row.now_rps ?? 0));
+function Effect({ simulation }: { simulation: SimulationPage }) {
+  const change = (row: SimulationPage["clusters"][number]) => Math.abs((row.then_rps ?? 0) - (row.now_rps ?? 0));
   const most = simulation.clusters.toSorted((a, b) => change(b) - change(a)).slice(0, MAX_LOADS);
   return (
     <>
       <ForecastSummary simulation={simulation} />
+      <Findings {...simulation.readiness} limit={FIRST_FINDINGS} />
       <ForecastLoads clusters={simulation.clusters.filter((row) => most.includes(row))} />
     </>
   );
@@ -53,6 +57,7 @@ function useForm({ kind, clusters, service = null }: Props) {
     lasts: useSignal(KINDS[kind].lasts),
     reason: useSignal(""),
     typed: useSignal(""),
+    force: useSignal(false),
   };
   const operation = {
     kind,
@@ -80,14 +85,17 @@ function StartOperation(props: Props) {
   const dangerous =
     !!answer.failure || isStale.value || (!!answer.data && forecast(answer.data, meshProblems.value).dangerous);
   const confirmed = dangerous ? fields.typed.value.trim() === cluster : !!answer.data;
+  // A drain may be urgent, so only a drill has to be forced.
+  const needsForce = kind === "drill" && !!answer.data && isObstacle(answer.data.readiness);
+  const body: Operation = needsForce && fields.force.value ? { ...operation, force: true } : operation;
   return (
     <Confirm
       title={title}
       verb={`Start the ${noun}`}
-      command={startCommand(operation)}
-      ready={confirmed && !badOver && !badFor}
+      command={startCommand(body)}
+      ready={confirmed && (!needsForce || fields.force.value) && !badOver && !badFor}
       dangerous={dangerous}
-      act={() => request<OperationStarted>("POST", "operations", operation)}
+      act={() => request<OperationStarted>("POST", "operations", body)}
       report={(started) => report(noun, started)}
     >
       <p>{effect}</p>
@@ -100,6 +108,7 @@ function StartOperation(props: Props) {
         <Field label="End after" text={fields.lasts} error={badFor && DURATION_HINT} />
       </div>
       <Field label="Reason, for the history" text={fields.reason} required autofocus />
+      {needsForce && <Checkbox label="Force the drill in spite of these findings" checked={fields.force} />}
       {dangerous && <Field label={`Type ${cluster} to confirm`} text={fields.typed} autocapitalize="none" />}
     </Confirm>
   );

@@ -9,6 +9,8 @@ export type Scenario = Partial<Record<"down" | "drained" | "pinned" | "service",
 
 /** For answers that rarely change, or whose changes the stream delivers. */
 const SLOW_MS = 20_000;
+/** Clusters report their findings this often. */
+const REPORT_MS = 5000;
 
 export function useApi<
   Route extends
@@ -19,6 +21,7 @@ export function useApi<
 
 export const useSession = () => useAnswer<Api["session"]>("session", SLOW_MS);
 export const useEvents = () => useAnswer<Api["events"]>("events", SLOW_MS);
+export const useReadiness = () => useAnswer<Api["readiness"]>("readiness", REPORT_MS);
 export const useSimulation = (scenario: Scenario) => useAnswer<Api["simulate"]>(withQuery("simulate", scenario));
 export const useTraffic = (query: Record<string, string | null>) =>
   useAnswer<Api["traffic"]>(withQuery("traffic", query));

@@ -84,7 +84,9 @@ export type ProblemKind =
   | "twoPrimaries"
   | "standbyOpen"
   | "residencyBroken"
+  | "unprotected"
   | "policyRejected"
+  | "publicCertificateInvalid"
   | "programFailing"
   | "hanging"
   | "overloaded"
@@ -100,8 +102,11 @@ export type ProblemKind =
   | "noBbr"
   | "gatewayBusy"
   | "authorityExpiring"
+  | "publicCertificateExpiring"
   | "singleVoter"
   | "gatewayLeaving"
+  | "standbyFails"
+  | "standbyUnprotected"
   | "other";
 /**
  * What an operation does.
@@ -111,6 +116,10 @@ export type OperationKind = "drain" | "evacuate" | "pin" | "drill";
  * The state of a program, worst first.
  */
 export type ProgramState = "failed" | "crashing" | "stopped" | "starting" | "running" | "completed" | "unknown";
+/**
+ * The state of a scenario, of a service in it, or of a finding. The worst comes first.
+ */
+export type ReadinessState = "loss" | "unprotected" | "unchecked" | "accepted" | "notice" | "ready";
 /**
  * How far a revision has come in a cluster.
  */
@@ -140,11 +149,12 @@ export interface Api {
   operation_request: OperationRequest;
   operation_started: OperationStarted;
   programs: Program[];
+  readiness: Readiness;
   rollouts: Rollout[];
   service: ServiceDetail;
   services: Service[];
   session: Session;
-  simulate: Simulation;
+  simulate: SimulationPage;
   token_revoked: TokenRevoked;
   trace: Trace;
   trace_request: TraceRequest;
@@ -1352,6 +1362,129 @@ export interface Program {
   state: ProgramState & string;
 }
 /**
+ * What the loss of each cluster and of each region would do.
+ */
+export interface Readiness {
+  /**
+   * When it was computed.
+   */
+  at_ms: number;
+  /**
+   * Since when all clusters remember their calls; at most a week ago.
+   */
+  calls_since_ms: number | null;
+  /**
+   * The number of different calls of the last week that the clusters have checked.
+   */
+  checked_calls: number;
+  /**
+   * The columns of the matrix: the regions, and then the clusters, west to east.
+   */
+  scenarios: ReadinessScenario[];
+  /**
+   * The rows of the matrix: the services that are exported or have a finding, the worst first.
+   */
+  services: ServiceReadiness[];
+}
+/**
+ * The loss of one cluster or region.
+ */
+export interface ReadinessScenario {
+  /**
+   * The clusters that are lost.
+   */
+  clusters: string[];
+  /**
+   * The findings, the worst first.
+   */
+  findings: ReadinessFinding[];
+  /**
+   * The name of the cluster, or `region:NAME`.
+   */
+  name: string;
+  /**
+   * The number of further findings. The 20 worst of each service are listed.
+   */
+  omitted: number;
+  /**
+   * The worst state among the findings.
+   */
+  state: ReadinessState;
+}
+/**
+ * Something that a scenario would meet, or that could not be checked.
+ */
+export interface ReadinessFinding {
+  /**
+   * The reason with which the loss was accepted.
+   */
+  accepted: string | null;
+  /**
+   * The host of the call, with its port if that matters; may be empty.
+   */
+  call: string;
+  /**
+   * The workload that makes the call; may be empty.
+   */
+  caller: string;
+  /**
+   * The cluster that would get or send these requests, or that was not checked.
+   */
+  cluster: string | null;
+  /**
+   * Its cause, such as `noStandby`, `capacity` or `authorization`. Later releases may add causes.
+   */
+  kind: string;
+  /**
+   * The object that decides or is missing; may be empty.
+   */
+  object: string;
+  /**
+   * True in `GET readiness` if only a drain would meet it, because its callers would be down with their cluster.
+   */
+  only_if_drained: boolean;
+  /**
+   * What to do; may be empty.
+   */
+  remedy: string;
+  /**
+   * The cluster that has found it; `null` if it follows from the simulation alone.
+   */
+  reported_by: string | null;
+  /**
+   * The requests that would take this way, at the current rates; `null` if there are none now.
+   */
+  rps: number | null;
+  /**
+   * The service whose requests it affects; `null` if it may affect any.
+   */
+  service: string | null;
+  /**
+   * Its consequence; never `ready`.
+   */
+  state: ReadinessState;
+  /**
+   * What would happen, in a sentence without a full stop.
+   */
+  text: string;
+}
+/**
+ * A row of the matrix.
+ */
+export interface ServiceReadiness {
+  /**
+   * Its state by the name of the scenario. Scenarios that do not affect it are left out. The reasons are the findings
+   * of the scenario that name this service, or no service.
+   */
+  cells: {
+    [k: string]: ReadinessState;
+  };
+  /**
+   * `namespace/name`.
+   */
+  service: string;
+}
+/**
  * The rollout of a service.
  */
 export interface Rollout {
@@ -1682,9 +1815,9 @@ export interface Permission {
   missing: string | null;
 }
 /**
- * Where requests would go.
+ * The answer of `GET simulate`: where requests would go, and what they would meet there.
  */
-export interface Simulation {
+export interface SimulationPage {
   /**
    * The load of each cluster.
    */
@@ -1717,6 +1850,10 @@ export interface Simulation {
    */
   pinned: string | null;
   /**
+   * What they would meet.
+   */
+  readiness: ReadinessReport;
+  /**
    * The routes that change, lose requests or stay in a drained cluster, also those without requests.
    */
   rows: SimulatedRoute[];
@@ -1728,6 +1865,10 @@ export interface Simulation {
    * Clusters that do not report. The requests of their clients are missing.
    */
   silent: string[];
+  /**
+   * The visitors that would use another ingress.
+   */
+  visitors: MovedVisitors[];
 }
 /**
  * The load of a cluster in a simulation.
@@ -1772,6 +1913,23 @@ export interface SimulatedOverload {
   then_rps: number;
 }
 /**
+ * What one scenario would meet.
+ */
+export interface ReadinessReport {
+  /**
+   * The findings, the worst first.
+   */
+  findings: ReadinessFinding[];
+  /**
+   * The number of further findings. The 20 worst of each service are listed.
+   */
+  omitted: number;
+  /**
+   * The worst state among the findings.
+   */
+  state: ReadinessState;
+}
+/**
  * The requests of one cluster to one service in a simulation.
  */
 export interface SimulatedRoute {
@@ -1811,6 +1969,27 @@ export interface SimulatedRoute {
    * The requests that they would send. The calls of a service move with its requests.
    */
   then_rps: number;
+}
+/**
+ * Where the visitors of an ingress would go.
+ */
+export interface MovedVisitors {
+  /**
+   * The cluster that is down or drained.
+   */
+  from: string;
+  /**
+   * The public host.
+   */
+  host: string;
+  /**
+   * Their requests.
+   */
+  rps: number;
+  /**
+   * The nearest cluster whose ingress can serve the host.
+   */
+  to: string;
 }
 /**
  * A join token that was revoked.

@@ -24,6 +24,19 @@ export function Field({ label, text, error, ...input }: Props & { error?: string
   );
 }
 
+export function Checkbox({ label, checked }: { label: string; checked: Signal<boolean> }) {
+  return (
+    <label class="check">
+      <input
+        type="checkbox"
+        checked={checked.value}
+        onChange={(event) => (checked.value = event.currentTarget.checked)}
+      />
+      {label}
+    </label>
+  );
+}
+
 export function Select({ label, text, options }: Props & { options: string[] }) {
   return (
     <label class="field">

@@ -1,6 +1,6 @@
 // The result of a simulation.
 import { meshProblems } from "../api/routes";
-import type { SimulatedRoute, Simulation } from "../api/types";
+import type { MovedVisitors, SimulatedRoute, SimulationPage } from "../api/types";
 import { forecast, isLimited, isUnserved } from "../model/forecast";
 import { DASH, listed, percent, rate } from "../model/format";
 import { HIGH_LOAD, max, ratio } from "../model/numbers";
@@ -9,7 +9,7 @@ import { ServiceLink } from "./Names";
 import { Message, State } from "./State";
 import { Table, type Column } from "./Table";
 
-export function ForecastSummary({ simulation }: { simulation: Simulation }) {
+export function ForecastSummary({ simulation }: { simulation: SimulationPage }) {
   const { level, headline, details } = forecast(simulation, meshProblems.value);
   return (
     <Message state={level}>
@@ -18,7 +18,7 @@ export function ForecastSummary({ simulation }: { simulation: Simulation }) {
   );
 }
 
-export function ForecastLoads({ clusters }: Pick<Simulation, "clusters">) {
+export function ForecastLoads({ clusters }: Pick<SimulationPage, "clusters">) {
   const scale = max(clusters.flatMap((row) => [row.capacity_rps, row.now_rps, row.then_rps]));
   return (
     <table class="capacity">
@@ -81,7 +81,7 @@ const COLUMNS: Column<SimulatedRoute>[] = [
   { title: "Then", cell: outcome },
 ];
 
-export function ForecastRoutes({ rows }: Pick<Simulation, "rows">) {
+export function ForecastRoutes({ rows }: Pick<SimulationPage, "rows">) {
   const rank = (route: SimulatedRoute) => (isUnserved(route) || isLimited(route) ? 0 : route.stays ? 1 : 2);
   return (
     <Table
@@ -91,6 +91,27 @@ export function ForecastRoutes({ rows }: Pick<Simulation, "rows">) {
       rowKey={(route) => `${route.service} ${route.from}`}
       empty="No request would move."
       limit={9}
+    />
+  );
+}
+
+const VISITORS: Column<MovedVisitors>[] = [
+  { title: "Visitors of", cell: (visitors) => visitors.host },
+  { title: "Requests", numeric: true, cell: (visitors) => rate(visitors.rps) },
+  { title: "Ingress now", cell: (visitors) => visitors.from },
+  { title: "Then", cell: (visitors) => visitors.to },
+];
+
+export function ForecastVisitors({ visitors }: Pick<SimulationPage, "visitors">) {
+  if (visitors.length === 0) return null;
+  return (
+    <Table
+      label="Visitors that would move"
+      columns={VISITORS}
+      rows={visitors.toSorted((a, b) => b.rps - a.rps)}
+      rowKey={({ host, from, to }) => `${host} ${from} ${to}`}
+      empty={null}
+      limit={5}
     />
   );
 }

@@ -44,6 +44,11 @@ export const Command = ({ text, children }: Parent & { text: string }) => (
   </p>
 );
 
+/** Control writes commands between backticks. */
+export const WithCommands = ({ text }: { text: string }) => (
+  <>{text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part))}</>
+);
+
 /** Content that may be wider than the page. It can be scrolled with the keyboard. */
 export const Scroller = ({ label, children }: Parent & { label: string }) => (
   <div class="scroller" role="group" aria-label={label} tabIndex={0}>

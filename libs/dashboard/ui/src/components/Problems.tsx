@@ -1,16 +1,14 @@
 // The causes of what is wrong, each with who sees it, for how long, and what to do.
-import type { Mesh, Problem } from "../api/types";
+import type { Mesh, Problem, ProblemKind } from "../api/types";
 import { listed } from "../model/format";
-import { Panel } from "./Layout";
+import { href } from "../state/route";
+import { Panel, WithCommands } from "./Layout";
 import { Linked } from "./Names";
 import { Message } from "./State";
 import { useFirst } from "./Table";
 import { since } from "./Time";
 
-/** Control writes commands between backticks. */
-const Remedy = ({ text }: { text: string }) => (
-  <small>{text.split("`").map((part, index) => (index % 2 ? <code>{part}</code> : part))}</small>
-);
+const FORECASTS: ProblemKind[] = ["standbyFails", "standbyUnprotected"];
 
 export function Problems({ problems, mesh }: { problems: Problem[]; mesh: Mesh }) {
   const [first, more] = useFirst(problems, 5);
@@ -23,8 +21,13 @@ export function Problems({ problems, mesh }: { problems: Problem[]; mesh: Mesh }
             <Linked text={text} mesh={mesh} services={service ? [{ service }] : []} />{" "}
             <span class="seen">
               {seen_from.length > 0 && `seen from ${listed(seen_from)} `}for {since(since_ms)}
-            </span>
-            {remedy && <Remedy text={remedy} />}
+            </span>{" "}
+            {FORECASTS.includes(kind) && <a href={href("readiness", { service })}>Show its readiness</a>}
+            {remedy && (
+              <small>
+                <WithCommands text={remedy} />
+              </small>
+            )}
           </Message>
         ))}
         {more}

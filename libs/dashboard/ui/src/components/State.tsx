@@ -21,6 +21,8 @@ const SHAPES = {
       <path d="M8 11.3v.1M6.3 6.4a1.7 1.7 0 1 1 2.5 1.5c-.6.3-.8.7-.8 1.3" />
     </>
   ),
+  unlocked: () => <path d="M3 7.4h10V14H3ZM5.2 7.4V4.6a2.8 2.8 0 0 1 5.4-1M8 9.9v1.6" />,
+  minus: () => <path d={`${CIRCLE}M5.2 8h5.6`} />,
   dot: () => <circle cx="8" cy="8" r="2.4" class="solid" />,
 };
 
@@ -53,6 +55,11 @@ const STATES = {
   stopped: ["dot", "unknown", "Stopped"],
   crashing: ["octagon", "bad", "Crashing"],
   failed: ["octagon", "bad", "Failed"],
+  ready: ["check", "ok", "Ready"],
+  loss: ["octagon", "bad", "Loss"],
+  unprotected: ["unlocked", "warn", "Unprotected"],
+  unchecked: ["question", "unknown", "Not checked"],
+  accepted: ["minus", "unknown", "Accepted"],
 } as const;
 
 export type StateName = keyof typeof STATES;

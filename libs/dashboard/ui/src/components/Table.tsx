@@ -12,7 +12,9 @@ export function useFirst<T>(rows: T[], initial: number) {
   const [limit, setLimit] = useState(initial);
   const more = rows.length > limit && (
     <p class="buttons rest">
-      <button onClick={() => setLimit(limit + MORE_ROWS)}>Show more</button>
+      <button type="button" onClick={() => setLimit(limit + MORE_ROWS)}>
+        Show more
+      </button>
       <small>
         {number(limit)} of {number(rows.length)}
       </small>

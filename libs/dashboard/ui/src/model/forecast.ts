@@ -1,5 +1,5 @@
 // What a simulation means, in sentences.
-import type { Problem, ProblemKind, SimulatedRoute, Simulation } from "../api/types";
+import type { Problem, ProblemKind, ReadinessState, SimulatedRoute, SimulationPage } from "../api/types";
 import { listed, percent, plural, rate } from "./format";
 import { HIGH_LOAD, ratio, sum } from "./numbers";
 
@@ -7,7 +7,7 @@ export interface Forecast {
   level: "ok" | "warning" | "critical";
   headline: string;
   details: string[];
-  /** True if requests would be lost, or a cluster that takes more of them is unwell or would be nearly full. */
+  /** True if requests would be lost or unguarded, or a cluster that takes more of them is unwell or would be nearly full. */
   dangerous: boolean;
 }
 
@@ -17,7 +17,7 @@ export const isUnserved = (route: SimulatedRoute) => Object.keys(route.then).len
 export const isLimited = (route: SimulatedRoute) => !isUnserved(route) && route.refused_rps > 0.05;
 const them = (names: string[]) => (names.length === 1 ? "it" : "them");
 
-function overloads({ clusters, overloads }: Simulation): string[] {
+function overloads({ clusters, overloads }: SimulationPage): string[] {
   const services = overloads.map(({ service, cluster }) => `${service} in ${cluster}`);
   const exceeded = services.length ? [`The capacity of ${listed(services)} would be exceeded.`] : [];
   const full = clusters.flatMap(({ cluster, now_rps, then_rps, capacity_rps }) => {
@@ -40,7 +40,7 @@ const CONDITIONS: Partial<Record<ProblemKind, string>> = {
 };
 
 /** The simulation knows ready endpoints and declared capacities, but not how the applications fare now. */
-function risks({ rows }: Simulation, problems: Problem[]): string[] {
+function risks({ rows }: SimulationPage, problems: Problem[]): string[] {
   return problems.flatMap(({ kind, service, cluster }) => {
     const condition = CONDITIONS[kind];
     if (!condition || cluster === null) return [];
@@ -54,8 +54,13 @@ function risks({ rows }: Simulation, problems: Problem[]): string[] {
   });
 }
 
-export function forecast(simulation: Simulation, problems: Problem[] = []): Forecast {
-  const { rows, needed_by, silent, down, not_applied_to } = simulation;
+function servicesWith(state: ReadinessState, { readiness }: SimulationPage): string[] {
+  const findings = readiness.findings.filter((finding) => finding.state === state);
+  return [...new Set(findings.map(({ service, call }) => service ?? (call || "any service")))];
+}
+
+export function forecast(simulation: SimulationPage, problems: Problem[] = []): Forecast {
+  const { rows, needed_by, silent, down, not_applied_to, readiness } = simulation;
   const services = (test: (route: SimulatedRoute) => boolean) => [
     ...new Set(rows.filter(test).map((route) => route.service)),
   ];
@@ -68,13 +73,21 @@ export function forecast(simulation: Simulation, problems: Problem[] = []): Fore
   );
   const refused = sum(rows.filter(isLimited).map((route) => route.refused_rps));
   const full = [...risks(simulation, problems), ...overloads(simulation)];
+  const failing = servicesWith("loss", simulation).filter((name) => !lost.includes(name) && !limited.includes(name));
+  const unprotected = servicesWith("unprotected", simulation);
+  const accepted = servicesWith("accepted", simulation);
+  const isUnchecked = readiness.findings.some(({ state }) => state === "unchecked");
   const losses = [
     lost.length > 0 && `${plural(lost.length, "service")} would have nowhere to go: ${listed(lost)}.`,
     clients.length > 0 && `${listed(clients)} ${clients.length === 1 ? "needs" : "need"} ${them(lost)}.`,
     limited.length > 0 && `Limits would refuse ${rate(refused)} of the requests to ${listed(limited)}.`,
+    failing.length > 0 && `Requests to ${listed(failing)} would fail.`,
+    unprotected.length > 0 && `${listed(unprotected)} would be unprotected.`,
+    accepted.length > 0 && `A loss of ${listed(accepted)} is known and accepted.`,
   ].filter((text) => text !== false);
   const caveats = [
     ...full,
+    isUnchecked && "Not everything could be checked.",
     !down &&
       not_applied_to.length > 0 &&
       `Clients in ${listed(not_applied_to)} would ignore it: start it in an operator cluster to include them.`,
@@ -84,8 +97,9 @@ export function forecast(simulation: Simulation, problems: Problem[] = []): Fore
   ].filter((text) => text !== false);
   const served = lostAlready.length ? "Nothing more would be lost." : "Every service would be served.";
   return {
-    level: losses.length ? "critical" : caveats.length ? "warning" : "ok",
-    headline: losses[0] ?? (full.length ? "Requests may fail." : served),
+    level:
+      losses.length && readiness.state !== "accepted" ? "critical" : losses.length + caveats.length ? "warning" : "ok",
+    headline: losses[0] ?? (full.length ? "Requests may fail." : isUnchecked ? "No loss is known." : served),
     details: [...losses.slice(1), ...caveats],
     dangerous: losses.length + full.length > 0,
   };

@@ -12,6 +12,8 @@ export interface Operation extends Target {
   over_ms?: number;
   for_ms: number;
   reason: string;
+  /** Starts a drill in spite of a known loss. */
+  force?: true;
 }
 
 /** `over` is the default time in which traffic moves; without one it moves at once. */
@@ -38,7 +40,7 @@ export function describe({ kind, cluster, service }: Target): { title: string; e
   }[kind];
 }
 
-export function startCommand({ kind, cluster, service, over_ms, for_ms, reason }: Operation): string {
+export function startCommand({ kind, cluster, service, over_ms, for_ms, reason, force }: Operation): string {
   const name = serviceArgument(service ?? "");
   const words = {
     drain: ["cluster", "drain", cluster],
@@ -47,6 +49,7 @@ export function startCommand({ kind, cluster, service, over_ms, for_ms, reason }
     drill: ["failover", "drill", cluster],
   }[kind];
   if (over_ms !== undefined) words.push("--over", durationArgument(over_ms));
+  if (force) words.push("--force");
   return command(...words, "--for", durationArgument(for_ms), ...(reason ? ["--reason", reason] : []));
 }
 

@@ -1,19 +1,24 @@
-// What is in force, what would happen without a cluster, the policies, and the history.
+// What is in force, what would happen without a cluster or a region, the policies, and the history.
 import { Activities } from "../actions/Activities";
 import { OperationButton } from "../actions/StartOperation";
 import { useApi, useEvents, useSimulation } from "../api/routes";
-import type { EventKind, Mesh, Policy } from "../api/types";
+import type { Cluster, EventKind, Mesh, Policy } from "../api/types";
 import { Events } from "../components/Events";
-import { ForecastLoads, ForecastRoutes, ForecastSummary } from "../components/Forecast";
-import { Choice, Choices, Note, Panel, Title } from "../components/Layout";
+import { Findings } from "../components/Findings";
+import { ForecastLoads, ForecastRoutes, ForecastSummary, ForecastVisitors } from "../components/Forecast";
+import { Choice, Choices, Command, Note, Panel, Title } from "../components/Layout";
 import { Loaded } from "../components/Loaded";
 import { ServiceLink } from "../components/Names";
 import { Table, type Column } from "../components/Table";
+import { command } from "../model/commands";
 import { listed } from "../model/format";
+import { groupBy } from "../model/groups";
+import { placeOf, REGION_PREFIX } from "../model/readiness";
 import { href, parameter } from "../state/route";
 
 const HISTORY_KINDS: EventKind[] = ["health", "failover", "operation", "policy"];
 const MAX_SERVICES = 3;
+const FIRST_FINDINGS = 4;
 
 function appliesTo({ services }: Policy) {
   if (services.length === 0) return "no service";
@@ -59,28 +64,45 @@ const POLICIES: Column<Policy>[] = [
   { title: "If nothing is healthy", cell: (policy) => policy.when_nothing },
 ];
 
-function Outcome({ event, cluster }: { event: "down" | "drained"; cluster: string }) {
+const regionOf = (cluster: Cluster) => REGION_PREFIX + cluster.region;
+
+/** The dashboard starts an operation for one cluster, and the command for several. */
+function Operations({ chosen, clusters }: { chosen: string; clusters: string[] }) {
+  if (clusters.length > 1)
+    return (
+      <Command text={command("failover", "drill", ...chosen.split(","))}>To drill these clusters together:</Command>
+    );
   return (
-    <Loaded answer={useSimulation({ [event]: cluster })} rows={6}>
+    <p class="buttons">
+      <OperationButton kind="drill" clusters={clusters}>
+        Drill…
+      </OperationButton>
+      <OperationButton kind="drain" clusters={clusters}>
+        Drain…
+      </OperationButton>
+    </p>
+  );
+}
+
+function Outcome({ event, chosen, clusters }: { event: "down" | "drained"; chosen: string; clusters: string[] }) {
+  return (
+    <Loaded answer={useSimulation({ [event]: chosen })} rows={6}>
       {(simulation) => (
         <>
           <ForecastSummary simulation={simulation} />
+          <Findings {...simulation.readiness} limit={FIRST_FINDINGS} />
           <div class="outcome">
             <ForecastLoads clusters={simulation.clusters} />
-            <ForecastRoutes rows={simulation.rows} />
+            <div class="moves">
+              <ForecastRoutes rows={simulation.rows} />
+              <ForecastVisitors visitors={simulation.visitors} />
+            </div>
           </div>
-          <p class="buttons">
-            <OperationButton kind="drill" clusters={cluster.split(",")}>
-              Drill…
-            </OperationButton>
-            <OperationButton kind="drain" clusters={cluster.split(",")}>
-              Drain…
-            </OperationButton>
-            <small>
-              Clients in {cluster}{" "}
-              {event === "down" ? "are not counted, because they fail with it" : "keep running and are counted"}.
-            </small>
-          </p>
+          <small>
+            Clients in {listed(clusters)}{" "}
+            {event === "down" ? "are not counted, because they fail too" : "keep running and are counted"}.
+          </small>
+          <Operations chosen={chosen} clusters={clusters} />
         </>
       )}
     </Loaded>
@@ -91,16 +113,32 @@ function WhatIf({ mesh }: { mesh: Mesh }) {
   const event = parameter("drained") ? "drained" : "down";
   const chosen = parameter(event);
   const link = (kind: string, cluster = chosen ?? mesh.observer) => href("failover", { [kind]: cluster });
+  const names = chosen?.split(",") ?? [];
+  const clusters = mesh.clusters
+    .filter((cluster) => names.includes(cluster.name) || names.includes(regionOf(cluster)))
+    .map(({ name }) => name);
+  // A region of one cluster would be the same choice twice.
+  const regions = [...groupBy(mesh.clusters, regionOf)].filter(
+    ([region, members]) => placeOf(region) && members.length > 1,
+  );
   return (
     <section class="panel simulate">
-      <h2>What if?</h2>
+      <header>
+        <h2>What if?</h2>
+        <a href={href("readiness")}>Readiness of all regions</a>
+      </header>
       <p class="buttons">
         If{" "}
-        <Choices label="Cluster">
+        <Choices label="Region or cluster">
+          {regions.map(([region]) => (
+            <Choice key={region} href={link(event, region)} current={region === chosen}>
+              region {placeOf(region)}
+            </Choice>
+          ))}
           {mesh.clusters
-            .filter(({ name, health }) => health !== "down" || name === chosen)
+            .filter(({ name, health }) => health !== "down" || clusters.includes(name))
             .map(({ name }) => (
-              <Choice key={name} href={link(event, name)} current={name === chosen}>
+              <Choice key={name} href={link(event, name)} current={clusters.includes(name)}>
                 {name}
               </Choice>
             ))}
@@ -115,9 +153,11 @@ function WhatIf({ mesh }: { mesh: Mesh }) {
         </Choices>
       </p>
       {chosen ? (
-        <Outcome event={event} cluster={chosen} />
+        <Outcome event={event} chosen={chosen} clusters={clusters} />
       ) : (
-        <Note>Choose a cluster. Nothing is changed: the answer comes from the current traffic and policies.</Note>
+        <Note>
+          Choose a region or a cluster. Nothing is changed: the answer comes from the current traffic and policies.
+        </Note>
       )}
     </section>
   );

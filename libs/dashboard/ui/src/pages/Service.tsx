@@ -79,6 +79,11 @@ function Header({ service }: { service: ServiceDetail }) {
         <a class="button" href={href("trace", { to: name })}>
           Trace a request
         </a>
+        {exported_to !== "none" && (
+          <a class="button" href={href("readiness", { service: name })}>
+            Show its readiness
+          </a>
+        )}
         {clusters.length > 1 && (
           <>
             <OperationButton kind="pin" clusters={clusters} service={name}>

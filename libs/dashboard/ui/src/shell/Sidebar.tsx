@@ -80,11 +80,11 @@ export function Sidebar({ mesh }: { mesh?: Mesh }) {
       <Brand mesh={mesh} />
       <nav aria-label="Pages">
         <ul>
-          {PAGES.map(({ path, name }, index) => (
+          {PAGES.map(({ key, path, name }) => (
             <li>
               <a href={href(path)} aria-current={path === section ? "page" : undefined}>
                 {name}
-                <kbd aria-hidden="true">{(index + 1) % 10}</kbd>
+                <kbd aria-hidden="true">{key}</kbd>
               </a>
             </li>
           ))}

@@ -10,8 +10,9 @@ import { Search } from "./Search";
 
 const HELP = {
   "/": "search",
-  "1 to 9, 0": "pages, in their order",
+  "0 to 9, r": "pages, as the sidebar shows",
   "← → Home End": "read the plot that has the focus",
+  "← ↑ → ↓": "move in the matrix of readiness",
   p: "pause or resume updates",
   t: "next theme",
   "?": "this list",
@@ -48,7 +49,7 @@ const SHORTCUTS: Record<string, () => unknown> = {
   "?": openHelp,
   p: togglePause,
   t: nextTheme,
-  ...Object.fromEntries(PAGES.map(({ path }, index) => [(index + 1) % 10, () => location.assign(href(path))])),
+  ...Object.fromEntries(PAGES.map(({ key, path }) => [key, () => location.assign(href(path))])),
 };
 
 export function onShortcut(event: KeyboardEvent): void {

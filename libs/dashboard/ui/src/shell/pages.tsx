@@ -8,6 +8,7 @@ import { FailoverPage } from "../pages/Failover";
 import { FederationPage } from "../pages/Federation";
 import { GraphPage } from "../pages/Graph";
 import { MeshPage } from "../pages/Mesh";
+import { ReadinessPage } from "../pages/Readiness";
 import { RolloutsPage } from "../pages/Rollouts";
 import { ServicePage } from "../pages/Service";
 import { ServicesPage } from "../pages/Services";
@@ -21,18 +22,19 @@ interface Page {
   View: (props: { mesh: Mesh; name: string }) => VNode;
 }
 
-/** The pages of the sidebar, in the order of their keys. */
-export const PAGES: Page[] = [
-  { path: "", name: "Mesh", View: MeshPage },
-  { path: "services", name: "Services", View: ServicesPage },
-  { path: "graph", name: "Graph", View: GraphPage },
-  { path: "failover", name: "Failover", View: FailoverPage },
-  { path: "trust", name: "Trust", View: TrustPage },
-  { path: "federation", name: "Federation", View: FederationPage },
-  { path: "config", name: "Configuration", View: ConfigPage },
-  { path: "trace", name: "Trace", View: TracePage },
-  { path: "rollouts", name: "Rollouts", View: RolloutsPage },
-  { path: "traffic", name: "Traffic", View: TrafficPage },
+/** The pages of the sidebar, each with the key that opens it. */
+export const PAGES: (Page & { key: string })[] = [
+  { key: "1", path: "", name: "Mesh", View: MeshPage },
+  { key: "2", path: "services", name: "Services", View: ServicesPage },
+  { key: "3", path: "graph", name: "Graph", View: GraphPage },
+  { key: "4", path: "failover", name: "Failover", View: FailoverPage },
+  { key: "r", path: "readiness", name: "Readiness", View: ReadinessPage },
+  { key: "5", path: "trust", name: "Trust", View: TrustPage },
+  { key: "6", path: "federation", name: "Federation", View: FederationPage },
+  { key: "7", path: "config", name: "Configuration", View: ConfigPage },
+  { key: "8", path: "trace", name: "Trace", View: TracePage },
+  { key: "9", path: "rollouts", name: "Rollouts", View: RolloutsPage },
+  { key: "0", path: "traffic", name: "Traffic", View: TrafficPage },
 ];
 
 const NoPage = () => <NotFound what="such page" />;

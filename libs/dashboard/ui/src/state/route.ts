@@ -16,7 +16,7 @@ export const parameter = (name: string) => route.value.query.get(name);
 /** A path with those parameters that have a value. */
 export function withQuery(path: string, query: Query): string {
   const search = new URLSearchParams(Object.entries(query).flatMap(([name, value]) => (value ? [[name, value]] : [])));
-  return search.size ? `${path}?${search.toString().replaceAll("%2F", "/").replaceAll("%40", "@")}` : path;
+  return search.size ? `${path}?${search.toString().replace(/%(2F|3A|40)/g, decodeURIComponent)}` : path;
 }
 
 export const href = (path: string, query: Query = {}) => `#/${withQuery(path, query)}`;

@@ -25,7 +25,7 @@ export const launchOptions: LaunchOptions = {
 export const PHONE = { width: 390, height: 844 };
 export const DESKTOP = { width: 1440, height: 900 };
 
-/** The twelve pages: name, address, and an element that is there only when the page has its data. */
+/** The pages: name, address, and an element that is there only when the page has its data. */
 export const pages = (cluster: string, service: string) =>
   [
     ["Mesh", "/#/", ".plot canvas"],
@@ -34,6 +34,7 @@ export const pages = (cluster: string, service: string) =>
     ["Service", `/#/services/${service}`, ".plot canvas"],
     ["Graph", "/#/graph", ".node"],
     ["Failover", `/#/failover?down=${cluster}`, ".capacity"],
+    ["Readiness", "/#/readiness", "table[aria-label=Readiness]"],
     ["Trust", "/#/trust", "table[aria-label=Certificates]"],
     ["Federation", "/#/federation", "table[aria-label=Members]"],
     ["Configuration", "/#/config", "table[aria-label=Objects]"],

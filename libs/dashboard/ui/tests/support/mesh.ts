@@ -53,6 +53,19 @@ export class LocalMesh {
     }
   }
 
+  /** Gives one cluster an AuthorizationPolicy for an application, and returns a function that removes it. */
+  protect(cluster: ClusterName, app: string, name: string, spec: object): () => void {
+    const file = this.configFile(cluster, `${name}.yaml`);
+    const policy = {
+      apiVersion: "security.istio.io/v1",
+      kind: "AuthorizationPolicy",
+      metadata: { name, namespace: "bookinfo" },
+      spec: { selector: { matchLabels: { app } }, ...spec },
+    };
+    writeFileSync(file, JSON.stringify(policy));
+    return () => rmSync(file);
+  }
+
   /** Runs a command of `isthmus` on this mesh, and returns its output. */
   async run(...words: string[]): Promise<string> {
     return (await promisify(execFile)(BINARY, [...words, "--state-dir", this.directory])).stdout;

@@ -1,0 +1,68 @@
+// A standby that would refuse its callers is shown before any outage, also among hundreds of services.
+import { expect } from "@playwright/test";
+import type { ReadinessFinding, ReadinessScenario, ServiceReadiness } from "../src/api/types";
+import { PHONE } from "./support/browser";
+import { button, editAnswer, expectAccessible, test } from "./support/fixtures";
+
+test("a problem leads to its cell, stops a drill until it is forced, and ends with its repair", async ({
+  page,
+  mesh,
+}) => {
+  const reason = page.getByRole("region", { name: "Reason" });
+  const repair = mesh.protect("us-east", "ratings", "closed", { action: "DENY", rules: [{}] });
+  await page.goto("/");
+  await page.locator(".problems a[href='#/readiness?service=bookinfo/ratings']").first().click();
+  await expect(reason).toContainText(
+    /without eu-west.*Call.*ratings.*ObjectAuthorizationPolicy bookinfo\/closed.*Remedy/,
+  );
+  await expect(page.getByRole("grid").locator("[aria-current]")).toHaveText("Loss");
+
+  await reason.getByRole("link", { name: "where the requests would go" }).click();
+  await button(page, "Drill…").click();
+  await expect(page.getByRole("dialog")).toContainText("bookinfo/closed");
+  await page.getByLabel("Reason").fill("forced");
+  await page.getByLabel("End after").fill("1s");
+  await page.getByLabel("Type eu-west to confirm").fill("eu-west");
+  await expect(button(page, "Start the drill")).toBeDisabled();
+  await page.getByLabel("Force the drill").check();
+  await expect(page.getByRole("dialog")).toContainText("isthmus failover drill eu-west --force");
+  await button(page, "Start the drill").click();
+  await expect(page.getByRole("dialog")).toBeHidden();
+
+  repair();
+  await page.goto("/#/readiness?lost=region:eu-west&service=bookinfo/ratings");
+  await expect(reason).toContainText("Other clusters would serve");
+});
+
+test("the worst of 300 services and 40 regions comes first, and the keyboard reaches its reason", async ({ page }) => {
+  const text = "<img src=x> does not answer";
+  const finding = { state: "unchecked", service: "shop/s299", text } as ReadinessFinding;
+  const scenarios = Array.from({ length: 40 }, (_, index): ReadinessScenario => {
+    const findings = index === 39 ? [finding] : [];
+    return {
+      name: `region:r${index}`,
+      clusters: [`c${index}`],
+      state: findings[0]?.state ?? "ready",
+      findings,
+      omitted: 0,
+    };
+  });
+  const services = Array.from({ length: 300 }, (_, index): ServiceReadiness => ({
+    service: `shop/s${index}`,
+    cells: Object.fromEntries(scenarios.map(({ name, state }) => [name, index === 299 ? state : "ready"])),
+  }));
+  await editAnswer(page, "readiness", (answer) => ({ ...answer, scenarios, services }));
+  await page.setViewportSize(PHONE);
+  await page.goto("/#/readiness");
+  await expect(page.getByText("The loss of r39 could not be fully checked.")).toBeVisible();
+  await page.getByLabel("Filter").focus();
+  for (const key of ["Tab", "ArrowDown", "End", "Home", "Enter"]) await page.keyboard.press(key);
+  await expect(page).toHaveURL(/lost=region:r39&service=shop\/s299$/);
+  await expect(page.getByText(text)).toBeInViewport();
+  await page.keyboard.press("Escape");
+  await expect(page.locator("td :focus")).toHaveText("Not checked");
+  await page.getByLabel("Filter").fill("s250 r35");
+  await expect(page.locator("td")).toHaveText(["Ready"]);
+  await page.getByLabel("Filter").fill("s299");
+  await expectAccessible(page);
+});
