@@ -22,6 +22,7 @@
 //! | [`registry`], [`clients`] | the registered workloads; the connected proxies and gateways, and what each rejected |
 //! | [`reconciler`] | compiles all inputs, versions the result, and decides every 500 ms |
 //! | [`health`], [`failover`] | the health of remote clusters; shares, quotas and operations for each service |
+//! | `call_memory` | the calls that the workloads of the cluster have made in the last week |
 //! | [`rollouts`] | whether a release may start or must abort, for Flagger and Argo Rollouts (port 15016) |
 //! | [`feed`], [`dns`] | the servers for proxies and gateways (port 15012) and for DNS (port 15053) |
 //! | [`federation`], [`remote_clusters`] | exchanges statements with other clusters through the federation member |
@@ -33,6 +34,7 @@
 //! | [`ca`], [`kubernetes`] | the certificate authority; its Secrets, and the trusted roots in every namespace |
 //! | [`trust`] | who accepts which root, and whose certificate is from which |
 //! | [`observe`] | the summary of this cluster, and the dashboard's data for the whole mesh |
+//! | `readiness` | rehearses failovers with other clusters, and finds what would fail |
 //! | [`webhook`] | sidecar injection and validation for the API server (port 15017) |
 //! | [`dashboard`] | the page and its API, with logins and actions (port 15070) |
 //! | [`api`], [`admin`] | the types and the routes of `/api/*` |
@@ -41,6 +43,7 @@ pub mod admin;
 pub mod api;
 mod author;
 pub mod ca;
+mod call_memory;
 pub mod clients;
 mod commit;
 pub mod config;
@@ -57,6 +60,7 @@ pub mod metrics;
 pub mod objects;
 pub mod observe;
 mod rate_limits;
+mod readiness;
 pub mod reconciler;
 pub mod registry;
 pub mod remote_clusters;

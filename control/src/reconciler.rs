@@ -18,12 +18,15 @@ mod finding_log;
 mod first_seen;
 pub mod gauges;
 mod handle;
+mod ingresses;
 mod inheritance;
 mod input;
 mod node_pods;
 mod observation;
 mod operations;
 mod persist;
+mod remembered_calls;
+mod rehearsal_inputs;
 mod replication;
 mod reports;
 mod rollouts;
@@ -49,6 +52,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
+pub(crate) use self::rehearsal_inputs::RehearsalInputs;
 pub use self::{
     client_events::EventHub,
     handle::Handle,
@@ -128,6 +132,7 @@ pub struct Reconciler {
     /// The store that a program has attached with [`Input::RecordStore`].
     record_store: Option<watch::Sender<failover::single_active::store::StoreRequest>>,
     inherited: inheritance::InheritedPolicies,
+    ingresses: ingresses::Ingresses,
     rollouts: Rollouts,
     rollout_answers: watch::Sender<Option<Answers>>,
     /// True if there may be other replicas.
@@ -153,6 +158,7 @@ pub struct Reconciler {
     /// Requests that wait until a local operation of this name is in the federation's log.
     commit_waiters: Vec<(String, oneshot::Sender<()>)>,
     observed: observation::Observed,
+    call_store: remembered_calls::CallStore,
 }
 
 impl Reconciler {
@@ -179,6 +185,7 @@ impl Reconciler {
         Ok(Self {
             link: handle::Link { calls: call_sender, annex: watch::Sender::default() },
             calls,
+            call_store: remembered_calls::CallStore::open_beside(&state_files.failover)?,
             known_addresses: KnownAddresses::from_saved(known_addresses.unwrap_or_default()),
             replicated: false,
             awaits_peer_state: health.is_none() && failover.is_none(),
@@ -188,6 +195,7 @@ impl Reconciler {
             active_clusters: Store::default(),
             record_store: None,
             inherited: Default::default(),
+            ingresses: Default::default(),
             rollout_answers: watch::Sender::new(None),
             configured: settings.core.clone(),
             resolved_addresses: ResolvedAddresses::default(),
@@ -248,6 +256,7 @@ impl Reconciler {
             }
         }
         self.persist_before_stop();
+        self.call_store.flush().await;
         self.state_files.attempted().await;
     }
 
@@ -287,6 +296,7 @@ impl Reconciler {
                 self.registry.prune_ambient(now, |registered| pods::is_ambient(registered, &topology.workloads));
         }
         self.clients.tick(now);
+        self.call_store.tick();
         // The decisions of the previous run stay in force until the other clusters are known.
         let remote_clusters = self.remote_clusters.clone();
         let evaluation = remote_clusters.map(|remote| self.health.evaluate(&remote, now)).unwrap_or_default();

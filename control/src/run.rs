@@ -37,7 +37,7 @@ use crate::{
     federation::known_members::KeyStore,
     feed,
     kubernetes::{Kubernetes, Observability},
-    metrics::Metrics,
+    metrics::{Metrics, catalog},
     observe::{self, Observer},
     reconciler::{Handle, gauges::GaugeSource, snapshot_cache::Snapshot},
     replicas::{self, grpc::ActiveStateReceiver},
@@ -102,6 +102,8 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
         observe::Authority::new(&config, authority.ca(), trust.clone(), ca_status.clone(), certificates.clone());
     let observer =
         Observer::start(&config, (reconciler.clone(), exchange.clone()), observed, history, (&mut tasks, &drain));
+    let questions = catalog::READINESS_QUESTIONS.register(&registry)?;
+    tasks.spawn(observer.clone().rehearse(exchange.clone(), questions, drain.clone()));
     let admin = admin.metrics(observer.clone());
     let authors = Authors::new(&config, cluster.as_ref().map(Kubernetes::client));
     let dashboard =

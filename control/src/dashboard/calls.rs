@@ -1,6 +1,6 @@
 //! Carries out an action where that is possible: an operation in the active replica, and a trace in the replica to which
 //! the sidecar is connected. Federation members pass the call on, and say which cluster it came from. Another cluster may
-//! ask for traces only, and only if it is an operator of this one.
+//! ask the questions of a rehearsal, and for traces if it is an operator of this one.
 
 use axum::http::StatusCode;
 use isthmus_dashboard::api::TraceRequest;
@@ -16,16 +16,18 @@ use crate::{
     api::{CancelRequest, StartRequest},
     commit,
     federation::exchange::Exchange,
+    readiness,
     reconciler::Handle,
 };
 
-/// An action whose author is proven and allowed.
+/// An action whose author is proven and allowed, or a question of another cluster.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Call {
     Start(StartRequest),
     Cancel { name: String, request: CancelRequest },
     Trace { request: TraceRequest, author: String },
+    Readiness(readiness::Request),
 }
 
 /// The response to a call; `None` if it is for another replica.
@@ -36,6 +38,7 @@ pub(super) struct Calls {
     pub(super) cluster: ClusterName,
     pub(super) reconciler: Handle,
     pub(super) exchange: Exchange,
+    pub(super) rehearsal: readiness::Handle,
 }
 
 impl Calls {
@@ -100,6 +103,9 @@ impl Calls {
         let reconciler = &self.reconciler;
         let done = match call {
             Call::Trace { request, author } => return self.trace(from, &request, &author).await,
+            // The summary announces the revision of the active replica, so that replica answers.
+            Call::Readiness(_) if !self.exchange.is_active() => return Ok(None),
+            Call::Readiness(request) => return Ok(Some(json!(self.rehearsal.respond(from, request).await?))),
             _ if from != self.cluster.as_str() => {
                 return Err(Refusal::forbidden("a cluster starts and cancels only its own operations"));
             }
@@ -135,8 +141,10 @@ fn unhandled(call: &Call) -> Refusal {
             format!("no proxy of {} that can send a trace is connected", request.from),
         )
         .remedy("`isthmus proxy-status` lists the proxies; for sidecars of earlier releases use `isthmus trace`"),
-        Call::Start(_) | Call::Cancel { .. } => Refusal::unavailable("no active replica of control has responded")
-            .remedy("check what is in force, then try again"),
+        Call::Start(_) | Call::Cancel { .. } | Call::Readiness(_) => {
+            Refusal::unavailable("no active replica of control has responded")
+                .remedy("check what is in force, then try again")
+        }
     }
 }
 

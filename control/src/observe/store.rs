@@ -28,6 +28,7 @@ use tokio::{sync::Mutex, task::spawn_blocking};
 pub(super) const DIRECTORY: &str = "dashboard";
 const EVENTS: &str = "events.json";
 const BUDGETS: &str = "budgets.json";
+const NEEDS: &str = "needs.json";
 /// The format of the JSON files.
 const DISK_VERSION: u32 = 1;
 /// A segment could grow beyond this only if the clock were set back.
@@ -73,6 +74,11 @@ impl Store {
         let loaded = disk::make_dir(&self.directory).and_then(|()| disk::load_cache(file.path(), DISK_VERSION));
         let loaded = loaded.inspect_err(|error| tracing::warn!(%error, "the dashboard starts without a file"));
         loaded.ok().flatten().unwrap_or_default()
+    }
+
+    /// Returns the file of the rehearsal. It is in this directory so that a new replica copies it.
+    pub(super) fn needs_file(&self) -> StateFile {
+        StateFile::new(self.directory.join(NEEDS), "the needs of other clusters")
     }
 
     /// Writes what has changed in the background.
@@ -128,7 +134,7 @@ fn is_full(directory: &Path) -> bool {
 /// Returns the names of the files that are not out of range, the oldest series last.
 pub(super) fn file_names(now_ms: u64) -> Vec<String> {
     let segments = [Range::Week, Range::Hour].map(|range| Series::new(None, range, now_ms).segments()).concat();
-    [EVENTS.into(), BUDGETS.into()].into_iter().chain(segments.into_iter().rev()).collect()
+    [EVENTS.into(), BUDGETS.into(), NEEDS.into()].into_iter().chain(segments.into_iter().rev()).collect()
 }
 
 pub(super) fn open_to_append(path: &Path) -> io::Result<File> {

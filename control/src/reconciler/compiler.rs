@@ -13,7 +13,10 @@ use isthmus_config::compile::{
     AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
     ingress::gateway_api::status::SharedStatuses,
 };
-use isthmus_config::resource::Body;
+use isthmus_config::{
+    readiness::{AcceptedLosses, Configuration},
+    resource::Body,
+};
 use isthmus_mesh::{
     model::{Resource, Service},
     name::{ClusterName, ServiceName},
@@ -138,6 +141,14 @@ impl Compiler {
 
     pub(super) fn manager_fences(&self, service: &ServiceName) -> bool {
         self.compilation.manager_fences(service)
+    }
+
+    pub(crate) fn accepted_losses(&self) -> AcceptedLosses {
+        self.compilation.accepted_losses()
+    }
+
+    pub(crate) fn configuration(&self) -> Option<Configuration> {
+        Configuration::new(&self.compilation)
     }
 
     pub(super) fn fencing_policies(&self) -> BTreeSet<String> {

@@ -1,0 +1,39 @@
+//! Rehearses failovers: asks other clusters what their services need and whether they would admit a call, judges the
+//! answers by the local configuration, and puts the findings into the summary. docs/architecture/readiness.md has the design.
+//!
+//! ```text
+//! reconciler ──► configuration, calls ──┐               ┌─► findings, revision ──► local summary
+//!                                       ├─► Rehearser ──┤
+//! summaries ───► revisions, routes ─────┘     ▲   │     └─► Responder ──► answers to other clusters
+//!                                     answers └───┘ questions
+//! ```
+//! [`isthmus_config::readiness`] decides what is a finding. Nothing here moves traffic, and the reconciler never waits for it.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | `protocol`, `packed_needs` | the messages between control planes, and their limits |
+//! | `responder`, `revisions` | who may ask what; the digests that tell others to ask again |
+//! | `selection` | which clusters are asked |
+//! | `peer`, `download` | what one cluster has answered and still has to answer; the findings that its summary leaves out |
+//! | `changes`, `judgement`, `gap` | which changes matter; one pass over all needs and calls; what it could not check |
+//! | `rehearser` | when to judge and when to ask, as a state machine without I/O |
+//! | `task`, `handle` | its I/O; how other tasks reach it |
+
+mod changes;
+mod download;
+mod gap;
+mod handle;
+mod judgement;
+mod packed_needs;
+mod peer;
+mod protocol;
+mod rehearser;
+mod responder;
+mod revisions;
+mod selection;
+mod task;
+
+pub(crate) use self::{handle::Handle, protocol::Request, task::Task};
+
+#[cfg(test)]
+mod tests;

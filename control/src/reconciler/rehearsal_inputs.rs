@@ -1,0 +1,100 @@
+//! Hands the rehearsal of failovers what it judges by. All of it is shared, so this costs the reconciler no copy.
+
+use std::{cell::Cell, sync::Arc};
+
+use isthmus_config::{
+    compile::{FailoverByService, Resources},
+    readiness::{AcceptedLosses, Configuration, Needs},
+};
+use isthmus_mesh::{
+    model::Resource,
+    name::{ClusterName, ServiceName},
+    statement::Consumers,
+};
+
+use super::Reconciler;
+use crate::{call_memory::RememberedCalls, remote_clusters::RemoteClusters};
+
+/// The configuration and the remembered calls of the local cluster at one moment.
+#[derive(Clone)]
+pub(crate) struct RehearsalInputs {
+    pub(crate) cluster: ClusterName,
+    pub(crate) region: String,
+    pub(crate) configuration: Arc<Configuration>,
+    pub(crate) resources: Resources,
+    pub(crate) failover: FailoverByService,
+    pub(crate) accepted: AcceptedLosses,
+    pub(crate) calls: Arc<RememberedCalls>,
+    pub(crate) remote: Arc<RemoteClusters>,
+}
+
+impl RehearsalInputs {
+    /// Returns what an exported service needs, by the calls that this cluster remembers.
+    pub(crate) fn needs(&self, service: &ServiceName) -> Option<Needs> {
+        let is_incomplete = Cell::new(false);
+        let mut needs = self.configuration.needs(service, &|caller| {
+            is_incomplete.set(is_incomplete.get() || self.calls.is_incomplete(caller));
+            self.calls.of_service(caller)
+        })?;
+        if is_incomplete.get() {
+            needs.mark_incomplete();
+        }
+        let ingresses = self.calls.workloads.iter().filter(|workload| workload.caller.is_ingress);
+        let calls = ingresses.flat_map(|ingress| ingress.calls.iter().map(|call| (&ingress.caller, call)));
+        let visits = calls.filter(|(_, call)| call.destination.as_ref() == Some(service));
+        self.configuration.add_visits(&mut needs, visits);
+        Some(needs)
+    }
+
+    pub(crate) fn resource(&self, key: &str) -> Option<&Resource> {
+        self.resources.get(key).map(AsRef::as_ref)
+    }
+
+    /// Returns the services that the local cluster exports.
+    pub(crate) fn exports(&self) -> impl Iterator<Item = &ServiceName> {
+        self.resources.with_prefix("service/").filter_map(|(_, resource)| match &**resource {
+            Resource::Service(service) if service.exported.is_some() => Some(&service.name),
+            _ => None,
+        })
+    }
+
+    /// Returns the clusters to which the local cluster exports a service.
+    pub(crate) fn consumers(&self, service: &ServiceName) -> Option<&Consumers> {
+        let Resource::Service(service) = self.resource(&format!("service/{service}"))? else { return None };
+        service.exported.as_ref()
+    }
+
+    /// Returns the other clusters that export a service, to whomever.
+    pub(crate) fn exporters<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = &'a ClusterName> {
+        let key = format!("export/{service}");
+        self.remote.contents.iter().filter_map(move |(cluster, contents)| {
+            contents.services().get(service)?.contains_key(&key).then_some(cluster)
+        })
+    }
+
+    pub(crate) fn region_of(&self, cluster: &ClusterName) -> &str {
+        match self.resource(&format!("cluster/{cluster}")) {
+            Some(Resource::Cluster(remote)) => &remote.region,
+            _ => &self.region,
+        }
+    }
+}
+
+impl Reconciler {
+    /// Returns `None` until the other clusters are compiled. Without them, every import would seem to be missing.
+    pub(crate) fn rehearsal_inputs(&mut self) -> Option<RehearsalInputs> {
+        if self.compiled.partial || self.outputs.snapshots.borrow().is_none() {
+            return None;
+        }
+        Some(RehearsalInputs {
+            cluster: self.settings.cluster.clone(),
+            region: self.settings.region.clone(),
+            configuration: Arc::new(self.compiler.configuration()?),
+            resources: self.compiled.resources.clone(),
+            failover: self.compiled.failover_by_service.clone(),
+            accepted: self.compiler.accepted_losses(),
+            calls: self.remembered_calls(),
+            remote: self.remote_clusters.clone()?,
+        })
+    }
+}
