@@ -76,6 +76,7 @@ mod workload_resources;
 
 pub(crate) use self::compiled::whole_gateways;
 pub(crate) use self::filters::envoy_filter::denial::CONSEQUENCE as DENIAL_CONSEQUENCE;
+pub(crate) use self::statements::is_ignored_label;
 pub use self::{
     compilation::Compilation,
     compiled::{Compiled, Contents, Resources},
@@ -83,6 +84,7 @@ pub use self::{
     finding::Finding,
     inputs::{
         Inputs, LocalCluster, PodDetails, RemoteInput, SidecarState, Workload,
+        accepted_losses::AcceptedLosses,
         address_indexes::{AddressIndexes, REUSE_AFTER},
         workload_set::{WorkloadKey, WorkloadSet},
     },

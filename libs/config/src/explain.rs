@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `call`, `step` | the question, and a line of the answer |
 //! | `view` | the services and Gateways that one proxy knows |
+//! | `host` | from a host name to its service |
 //! | `sidecar`, `ingress` | from a host name to its routes |
 //! | `headless` | from a name of a headless import to its pods |
 //! | `explanation` | from routes to the rule, its actions and its destinations |
@@ -17,11 +18,12 @@
 
 mod access;
 mod call;
-mod describe;
+pub(crate) mod describe;
 mod destinations;
 mod explanation;
 mod filters;
 mod headless;
+pub(crate) mod host;
 mod ingress;
 mod policies;
 mod sidecar;

@@ -11,9 +11,11 @@
 //! | [`compile`](mod@compile) | from objects, workloads, statements and decisions to the model |
 //! | [`analysis`] | the faults of configuration files, without a mesh |
 //! | [`explain`](mod@explain) | what a proxy would do with a request, and why |
+//! | [`readiness`] | whether a cluster could take over the calls that another cluster serves |
 
 pub mod analysis;
 pub mod compile;
 pub mod explain;
+pub mod readiness;
 pub mod resource;
 pub mod search;

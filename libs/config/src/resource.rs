@@ -3,6 +3,7 @@
 //! Every field works, or is reported with its path: the parser rejects unknown fields, and compilation says what happens
 //! without an unsupported one. A document with an error makes its whole file invalid, but no other file.
 
+pub(crate) mod accept_loss;
 pub mod config_map;
 pub mod consumer;
 pub mod cost;

@@ -16,7 +16,7 @@ use isthmus_mesh::{
 };
 
 use super::{
-    Compiled, Finding, Inputs, LocalCluster, check, cluster_proxy, compiled,
+    AcceptedLosses, Compiled, Files, Finding, Inputs, LocalCluster, WorkloadSet, check, cluster_proxy, compiled,
     context::Context,
     draft::{Draft, workload_entries::WorkloadEntries},
     gateway_api::backend_tls,
@@ -106,6 +106,20 @@ impl Compilation {
     #[must_use]
     pub fn fencing_policies(&self) -> BTreeSet<String> {
         self.context.as_ref().map(|context| context.policies.fencing_policies()).unwrap_or_default()
+    }
+
+    /// Returns the losses that the owners of local exports and routes have accepted.
+    #[must_use]
+    pub fn accepted_losses(&self) -> AcceptedLosses {
+        self.objects.accepted_losses().clone()
+    }
+
+    pub(crate) fn files(&self) -> &Arc<Files> {
+        self.objects.files()
+    }
+
+    pub(crate) fn workloads(&self) -> &WorkloadSet {
+        self.workloads.set()
     }
 
     /// Compiles new inputs. While no zone is drained and nothing is inherited, the result equals that of

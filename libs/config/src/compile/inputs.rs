@@ -1,5 +1,6 @@
 //! What a compilation reads, and the indexes by which it finds what has changed.
 
+pub(super) mod accepted_losses;
 pub(super) mod address_indexes;
 pub(super) mod attached;
 pub(super) mod consumers;

@@ -58,7 +58,7 @@ fn compare(name: &str, text: &StringMatch) -> String {
     }
 }
 
-pub(super) fn labels(labels: &BTreeMap<String, String>) -> String {
+pub(crate) fn labels(labels: &BTreeMap<String, String>) -> String {
     join(labels.iter().map(|(name, value)| format!("{name}={value}")), ",")
 }
 
@@ -108,7 +108,7 @@ fn retry_on(result: &RetryOn) -> String {
 }
 
 /// Returns the destinations that get calls, each with its share in percent.
-pub(super) fn shares(destinations: &[WeightedDestination]) -> Vec<(&WeightedDestination, f64)> {
+pub(crate) fn shares(destinations: &[WeightedDestination]) -> Vec<(&WeightedDestination, f64)> {
     let total: f64 = destinations.iter().map(|to| f64::from(to.weight)).sum();
     if total == 0.0 {
         return destinations.iter().take(1).map(|to| (to, 100.0)).collect();
@@ -200,7 +200,7 @@ pub(super) fn server(server: &Server) -> String {
 }
 
 /// Names the first of a list, and counts the others.
-pub(super) fn some_of(names: &[String]) -> String {
+pub(crate) fn some_of(names: &[String]) -> String {
     match names.split_at_checked(3) {
         Some((first, rest @ [_, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         _ => names.join(", "),

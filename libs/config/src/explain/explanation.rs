@@ -224,22 +224,13 @@ impl<'a> Explainer<'a> {
         }
     }
 
-    /// Returns the import that is the only endpoint of a ServiceEntry.
-    fn import_behind(&self, known: &KnownService, port: u16) -> Option<WeightedDestination> {
-        let [endpoint] = known.local.as_slice() else { return None };
-        let name = known.definition.as_ref().and(endpoint.import())?;
-        self.view.service(&name).filter(|import| import.service.clusterset && import.definition.is_none())?;
-        let port = Some(*endpoint.targets.get(&port)?);
-        Some(WeightedDestination { port, scope: Some(HostScope::ClusterSet), ..WeightedDestination::new(name) })
-    }
-
     fn destination(&mut self, to: &WeightedDestination, percent: f64, called_port: u16) -> Result<(), String> {
         to.error.as_ref().map_or(Ok(()), |error| Err(error.reason.clone()))?;
         let known = self.view.service(&to.service).filter(|known| self.view.first_hidden(known).is_none());
         let known = known.ok_or_else(|| format!("this proxy does not know {}", to.service))?;
         let known = self.view.behind_aliases(known);
         let (port, subset) = (destination_port(to, &known.service, called_port)?, to.subset.as_deref());
-        if let Some(import) = self.import_behind(&known, port) {
+        if let Some(import) = self.view.import_behind(&known, port) {
             self.step("endpoint", "", format!("the ServiceEntry leads to {}", import.service.clusterset_host()));
             return self.destination(&WeightedDestination { headers: to.headers.clone(), ..import }, percent, port);
         }

@@ -1,13 +1,17 @@
 //! The services and Gateways that one proxy knows, with the routing for its namespace and labels.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
 
 use isthmus_mesh::{
     clusterset_ip,
     mcs::PortProtocol,
     model::{
         ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Import, Resource, Service, SidecarScope, Sidecars,
-        SpillRules, TrafficPolicy, caller_routing_key,
+        SpillRules, TrafficPolicy, WeightedDestination, caller_routing_key,
         ingress::{Ingress, Settings},
         proxy::Proxy,
         security::{Applied, Security},
@@ -30,11 +34,11 @@ const MAX_ALIASES: usize = 4;
 pub struct KnownService {
     /// The service, with the routes, subsets and policy for this proxy.
     pub service: Service,
-    pub(super) definition: Option<HostDefinition>,
-    pub(super) local: Vec<Endpoint>,
-    pub(super) remote: BTreeMap<ClusterName, Vec<Group>>,
+    pub(crate) definition: Option<HostDefinition>,
+    pub(crate) local: Vec<Endpoint>,
+    pub(crate) remote: BTreeMap<ClusterName, Vec<Group>>,
     /// `None`: the service says it all.
-    pub(super) import: Option<Import>,
+    pub(crate) import: Option<Import>,
 }
 
 impl KnownService {
@@ -56,14 +60,14 @@ impl KnownService {
     }
 
     /// Returns true if a port leads to another cluster that exports the service.
-    pub(super) fn port_leads_to(&self, port: u16, cluster: &ClusterName) -> bool {
+    pub(crate) fn port_leads_to(&self, port: u16, cluster: &ClusterName) -> bool {
         let port = self.service.target_of_added(port).unwrap_or(port);
         let leads_to = |import: &Import| import.port(PortProtocol::Tcp, port).is_some_and(|one| one.leads_to(cluster));
         self.import.as_ref().is_none_or(leads_to)
     }
 
     /// Returns true if a call to a port may reach the endpoints in the proxy's own cluster.
-    pub(super) fn leads_to_local(&self, port: u16, scope: HostScope, proxy: &Proxy) -> bool {
+    pub(crate) fn leads_to_local(&self, port: u16, scope: HostScope, proxy: &Proxy) -> bool {
         let Service { clusterset, exported, global, .. } = &self.service;
         let is_in_pod = proxy.host_address.is_none() && proxy.ingress_ports.is_none();
         // In a pod, the name in the clusterset stands for the local Service only if that is exported or global.
@@ -76,7 +80,7 @@ impl KnownService {
         self.definition.as_ref().is_some_and(|definition| definition.routes_only)
     }
 
-    pub(super) fn policy(&self, subset: Option<&str>, port: u16) -> &TrafficPolicy {
+    pub(crate) fn policy(&self, subset: Option<&str>, port: u16) -> &TrafficPolicy {
         let own = subset.and_then(|name| self.service.subsets.get(name)?.policy.as_deref());
         own.unwrap_or(&self.service.policy).for_port(port)
     }
@@ -89,31 +93,37 @@ impl KnownService {
 
 /// What one proxy knows.
 pub struct ProxyView {
-    pub(super) proxy: Proxy,
-    pub(super) scope: SidecarScope,
+    pub(crate) proxy: Proxy,
+    pub(crate) scope: SidecarScope,
     resources: Resources,
     gateways: Vec<Ingress>,
+    /// The index of ServiceEntries. Proxies with the same namespace and Sidecar object can share it.
+    pub(crate) external_hosts: Arc<OnceLock<ExternalHosts>>,
 }
 
 impl ProxyView {
     /// Takes the resources of a proxy, or those of its whole cluster.
     #[must_use]
     pub fn new(proxy: Proxy, resources: impl Iterator<Item = Arc<Resource>>) -> Self {
-        let resources: Resources = resources.map(|resource| (Arc::from(resource.key()), resource)).collect();
+        Self::sharing(proxy, resources.map(|resource| (Arc::from(resource.key()), resource)).collect())
+    }
+
+    /// The same for a map whose content the view shares with others, so that its size costs nothing.
+    pub(crate) fn sharing(proxy: Proxy, resources: Resources) -> Self {
         let scope = Sidecars::scope_of(&proxy.namespace, &proxy.labels, |key| match &**resources.get(key)? {
             Resource::Sidecars(sidecars) if proxy.ingress_ports.is_none() => Some(sidecars.clone()),
             _ => None,
         });
         let mut gateways = if proxy.ingress_ports.is_some() { whole_gateways(&resources) } else { vec![] };
         gateways.retain(|gateway| gateway.selects(&proxy.namespace, &proxy.labels));
-        Self { proxy, scope, resources, gateways }
+        Self { proxy, scope, resources, gateways, external_hosts: Arc::default() }
     }
 
-    pub(super) fn resource(&self, key: &str) -> Option<&Resource> {
+    pub(crate) fn resource(&self, key: &str) -> Option<&Resource> {
         self.resources.get(key).map(AsRef::as_ref)
     }
 
-    pub(super) fn source(&self) -> Source<'_> {
+    pub(crate) fn source(&self) -> Source<'_> {
         Source { namespace: &self.proxy.namespace, labels: &self.proxy.labels }
     }
 
@@ -121,19 +131,19 @@ impl ProxyView {
         if let Some(Resource::Mesh(mesh)) = self.resource("mesh") { mesh.cluster.as_str() } else { "local" }
     }
 
-    pub(super) fn identity(&self) -> Option<SpiffeId> {
+    pub(crate) fn identity(&self) -> Option<SpiffeId> {
         let TrustDomains { mesh, cluster, .. } = self.trust_domains(&[])?;
         let domain = self.proxy.cluster.as_ref().unwrap_or(&cluster).trust_domain(&mesh);
         SpiffeId::new(domain, &self.proxy.namespace, &self.proxy.service_account).ok()
     }
 
-    pub(super) fn trust_domains(&self, aliases: &[String]) -> Option<TrustDomains> {
+    pub(crate) fn trust_domains(&self, aliases: &[String]) -> Option<TrustDomains> {
         let Resource::Mesh(mesh) = self.resource("mesh")? else { return None };
         Some(TrustDomains { mesh: mesh.domain.clone(), cluster: mesh.cluster.clone(), aliases: aliases.to_vec() })
     }
 
     /// Returns the security policies of a workload.
-    pub(super) fn policies(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Applied<'_> {
+    pub(crate) fn policies(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Applied<'_> {
         let security = |namespace| match self.resource(&Security::key(namespace))? {
             Resource::Security(security) => Some(&**security),
             _ => None,
@@ -141,7 +151,7 @@ impl ProxyView {
         Applied::new([None, Some(namespace)].into_iter().filter_map(security), namespace, labels)
     }
 
-    pub(super) fn own_policies(&self) -> Applied<'_> {
+    pub(crate) fn own_policies(&self) -> Applied<'_> {
         self.policies(&self.proxy.namespace, self.proxy.current_labels.as_ref().unwrap_or(&self.proxy.labels))
     }
 
@@ -157,7 +167,7 @@ impl ProxyView {
         if let Resource::SpillRules(rules) = self.resource(&SpillRules::key(name))? { Some(rules) } else { None }
     }
 
-    pub(super) fn ingress_settings(&self) -> Settings {
+    pub(crate) fn ingress_settings(&self) -> Settings {
         if let Some(Resource::IngressSettings(settings)) = self.resource(Settings::KEY) {
             *settings
         } else {
@@ -181,7 +191,7 @@ impl ProxyView {
         self.resources.values().filter_map(|resource| self.known(resource))
     }
 
-    pub(super) fn service(&self, name: &ServiceName) -> Option<KnownService> {
+    pub(crate) fn service(&self, name: &ServiceName) -> Option<KnownService> {
         ["service", "external"].iter().find_map(|kind| self.known(self.resource(&format!("{kind}/{name}"))?))
     }
 
@@ -235,7 +245,7 @@ impl ProxyView {
     }
 
     /// Returns the first hidden service among a service and those that it leads to as an ExternalName.
-    pub(super) fn first_hidden(&self, known: &KnownService) -> Option<ServiceName> {
+    pub(crate) fn first_hidden(&self, known: &KnownService) -> Option<ServiceName> {
         let is_alias = known.definition.as_ref().is_some_and(|definition| definition.alias_of.is_some());
         let name = match is_alias {
             true => self.follow_aliases(known.clone(), |alias| self.is_hidden(&alias.service.name)).service.name,
@@ -276,6 +286,11 @@ impl ProxyView {
         self.service(&self.external_hosts().by_name(host, Some(port), Naming::Connect)?.service)
     }
 
+    /// Returns the host of a ServiceEntry that takes the connections to an address.
+    pub(crate) fn entry_by_address(&self, address: IpAddr, port: u16) -> Option<KnownService> {
+        self.service(&self.external_hosts().find((address, port).into(), None)?.service)
+    }
+
     /// Returns the longest wildcard that covers a name, among the hosts that only routes make known.
     fn routed_by_wildcard(&self, host: &str) -> Option<KnownService> {
         let domains = host.match_indices('.').filter_map(|(dot, _)| host.get(dot..));
@@ -284,17 +299,17 @@ impl ProxyView {
     }
 
     /// Returns true if some HTTP route of a service is for this proxy and port.
-    pub(super) fn has_routes(&self, known: &KnownService, port: u16) -> bool {
+    pub(crate) fn has_routes(&self, known: &KnownService, port: u16) -> bool {
         RouteTable::new(known.service.routes.clone()).applies_to(port, self.source())
     }
 
     /// Returns the service that an ExternalName Service names, if the mesh knows it, and any other service itself.
-    pub(super) fn behind_aliases(&self, known: KnownService) -> KnownService {
+    pub(crate) fn behind_aliases(&self, known: KnownService) -> KnownService {
         self.follow_aliases(known, |_| false)
     }
 
     /// Returns the service whose routes a call follows: the first alias on the way that has routes, else the last service.
-    pub(super) fn routing_service(&self, known: KnownService, port: u16) -> KnownService {
+    pub(crate) fn routing_service(&self, known: KnownService, port: u16) -> KnownService {
         self.follow_aliases(known, |alias| self.has_routes(alias, port) || !alias.service.stream_routes.is_empty())
     }
 
@@ -316,13 +331,24 @@ impl ProxyView {
             let scope = if is_of_set { HostScope::ClusterSet } else { HostScope::Cluster };
             (is_of_set || known.service.cluster_ips.contains(&address)).then_some((known, Some(scope)))
         });
-        of_service
-            .or_else(|| Some((self.service(&self.external_hosts().find((address, port).into(), None)?.service)?, None)))
+        of_service.or_else(|| Some((self.entry_by_address(address, port)?, None)))
     }
 
-    fn external_hosts(&self) -> ExternalHosts {
-        let host = |known: KnownService| Some(Arc::new(ExternalHost::new(&known.service, &known.definition?)));
-        let hosts: Vec<_> = self.services().filter(|known| !known.has_only_routes()).filter_map(host).collect();
-        ExternalHosts::new(&hosts, &ExternalHosts::default())
+    /// Returns the import that is the only endpoint of a ServiceEntry.
+    pub(crate) fn import_behind(&self, known: &KnownService, port: u16) -> Option<WeightedDestination> {
+        let [endpoint] = known.local.as_slice() else { return None };
+        let name = known.definition.as_ref().and(endpoint.import())?;
+        self.service(&name).filter(|import| import.service.clusterset && import.definition.is_none())?;
+        let port = Some(*endpoint.targets.get(&port)?);
+        Some(WeightedDestination { port, scope: Some(HostScope::ClusterSet), ..WeightedDestination::new(name) })
+    }
+
+    fn external_hosts(&self) -> &ExternalHosts {
+        self.external_hosts.get_or_init(|| {
+            let host = |known: KnownService| Some(Arc::new(ExternalHost::new(&known.service, &known.definition?)));
+            let entries = self.resources.with_prefix("external/").filter_map(|(_, resource)| self.known(resource));
+            let hosts: Vec<_> = entries.filter(|known| !known.has_only_routes()).filter_map(host).collect();
+            ExternalHosts::new(&hosts, &ExternalHosts::default())
+        })
     }
 }

@@ -27,6 +27,7 @@ mod near_misses;
 mod nothing_ignored;
 mod policies;
 mod policy_fields;
+mod readiness;
 mod rollouts;
 mod root_namespaces;
 mod routed_names;

@@ -12,6 +12,7 @@ use isthmus_mesh::{
 };
 
 use super::{
+    accepted_losses::AcceptedLosses,
     delegations::{self, Delegation},
     global, hosts,
     located::Located,
@@ -79,6 +80,7 @@ pub(crate) struct LocalObjects {
     naming_regions: ByPosition<RuleRegions>,
     /// The Canaries and Rollouts by namespace, and then by file and position.
     rollouts: BTreeMap<String, ByPosition<Arc<Object>>>,
+    accepted_losses: AcceptedLosses,
     /// Errors of objects that do not depend on others, by file and position.
     findings: ByPosition<Vec<Finding>>,
 }
@@ -181,6 +183,7 @@ impl LocalObjects {
         let Located { file, index, object } = located;
         let place = (Arc::clone(file), *index);
         self.findings.remove(&place);
+        self.accepted_losses.remove(located);
         self.shared.remove(&place);
         self.selectors.set(located, false);
         if hosts::is_shared(object) {
@@ -222,6 +225,7 @@ impl LocalObjects {
         let (object, place) = (&located.object, (Arc::clone(&located.file), located.index));
         let mut findings = global::check_object(&located);
         findings.extend(located.ignored_fields().chain(unsupported::check(&located)));
+        findings.extend(self.accepted_losses.insert(&located).err());
         let services = hosts::services_of(object);
         let has_effect = hosts::is_shared(object) || services.iter().any(Result::is_ok);
         let kind = if has_effect { Kind::Invalid } else { Kind::FullyInvalid };
@@ -290,6 +294,10 @@ impl LocalObjects {
     /// Returns the objects for a service, in the order of their files.
     pub(crate) fn of_service(&self, name: &ServiceName) -> &[Located] {
         self.by_service.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn accepted_losses(&self) -> &AcceptedLosses {
+        &self.accepted_losses
     }
 
     pub(crate) fn selectors(&self) -> &ServiceSelectors {

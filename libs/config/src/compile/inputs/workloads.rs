@@ -70,6 +70,10 @@ impl Workloads {
         }
     }
 
+    pub(crate) fn set(&self) -> &WorkloadSet {
+        &self.all
+    }
+
     /// Returns true if any workload calls services at the addresses of a local mesh.
     pub(crate) fn need_service_addresses(&self) -> bool {
         self.with_service_addresses > 0

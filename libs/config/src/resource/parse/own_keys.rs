@@ -10,7 +10,7 @@ use isthmus_mesh::{
 
 use super::{MAX_FAULTS, spelling::nearest};
 use crate::resource::{
-    Body, Object,
+    Body, Object, accept_loss,
     gateway_api::Spec,
     istio::{metadata_keys::Place, script_limits},
     kubernetes::{CAPACITY_ANNOTATION, GLOBAL_ANNOTATION},
@@ -39,6 +39,7 @@ const KEYS: &[OwnKey] = &[
     OwnKey { key: GLOBAL_ANNOTATION, label_of: &["Service", "Namespace"], annotation_of: &["Service", "Namespace"] },
     OwnKey { key: CAPACITY_ANNOTATION, label_of: &[], annotation_of: &["Service"] },
     OwnKey { key: manager_fences::ANNOTATION, label_of: &[], annotation_of: &["FailoverPolicy"] },
+    OwnKey { key: accept_loss::ANNOTATION, label_of: &[], annotation_of: accept_loss::KINDS },
     OwnKey { key: AVAILABILITY_ANNOTATION, label_of: &["Service"], annotation_of: &["Service"] },
     OwnKey { key: LATENCY_ANNOTATION, label_of: &[], annotation_of: &["Service"] },
     OwnKey { key: READERS_ANNOTATION, label_of: &[], annotation_of: &["Secret"] },

@@ -1,0 +1,50 @@
+//! Judges whether a cluster could take over the calls that another cluster serves, by the code that decides real calls.
+//!
+//! Each cluster judges only by its own [`Configuration`]. Clusters exchange two questions:
+//!
+//! 1. A serving cluster says what a service [`Needs`]: its calls, and digests of its protections. A standby resolves
+//!    these calls as its own pods would, and compares the protections with its own.
+//! 2. A caller's cluster asks a destination whether it would admit a call. A [`Probe`] has the [`Question`], and turns
+//!    the [`Answer`] of each cluster into findings.
+//!
+//! Paths, headers and claims are never known. Where a decision depends on them, the standby is compared with the cluster
+//! in use. Neither answer holds a rule or a key.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `digest`, `fault` | what stands for a value in an answer; a finding before it has its service |
+//! | `configuration`, `pods` | one cluster, and the kinds of pods that it has for a service |
+//! | `clauses`, `policies`, `tokens`, `filters` | AuthorizationPolicies, JWT rules and filters in a form that can be compared |
+//! | `guards` | the protections of one port, and what a standby lacks of them |
+//! | `destination`, `routes` | where the routes of a caller lead a call |
+//! | `answer`, `admission`, `probe` | the second question: its messages, its answer, and the findings |
+//! | `rehearsal` | the findings and probes for the calls of local workloads |
+//! | `usage`, `needs`, `standby` | the first question: how a call is routed today, the answer, and the findings |
+
+mod admission;
+mod answer;
+mod clauses;
+mod configuration;
+mod destination;
+mod digest;
+mod fault;
+mod filters;
+mod guards;
+mod needs;
+mod pods;
+mod policies;
+mod probe;
+mod rehearsal;
+mod routes;
+mod standby;
+mod tokens;
+mod usage;
+
+pub use self::{
+    answer::{Admission, Answer, Question},
+    configuration::Configuration,
+    needs::Needs,
+    probe::Probe,
+    rehearsal::Rehearsal,
+};
+pub use crate::compile::AcceptedLosses;

@@ -1,0 +1,139 @@
+//! What one cluster has compiled, with the indexes that judging many services needs.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
+};
+
+use isthmus_mesh::{
+    model::{Endpoint, Resource, proxy::Proxy},
+    name::{ClusterName, EndpointId, HostScope, MeshDomain, ServiceName},
+    readiness::Caller,
+    request::{authorization::TrustDomains, external_hosts::ExternalHosts},
+};
+
+use crate::{
+    compile::{AcceptedLosses, Compilation, FailoverByService, Files, Resources, WorkloadSet},
+    explain::{KnownService, ProxyView},
+    resource::{Body, Object, istio::security::SecuritySpec},
+};
+
+pub(super) type Labels = BTreeMap<String, String>;
+
+/// The indexes of ServiceEntries, by the namespace and the Sidecar object of the proxies that see them.
+type EntryIndexes = BTreeMap<(String, String), Arc<OnceLock<ExternalHosts>>>;
+
+/// The configuration of the local cluster at one moment. It shares its content with the compilation.
+pub struct Configuration {
+    pub(super) cluster: ClusterName,
+    pub(super) mesh: MeshDomain,
+    pub(super) resources: Resources,
+    pub(super) failover: FailoverByService,
+    pub(super) accepted: AcceptedLosses,
+    /// The view of a proxy that has no routes and no Sidecar object of its own.
+    pub(super) view: ProxyView,
+    files: Arc<Files>,
+    workloads: WorkloadSet,
+    entries: Mutex<EntryIndexes>,
+    ambient_pods: OnceLock<BTreeSet<EndpointId>>,
+    /// The RequestAuthentications by issuer.
+    authentications: OnceLock<BTreeMap<String, Vec<Arc<Object>>>>,
+}
+
+impl Configuration {
+    /// Takes the result of a compilation, in constant time. `None`: nothing has been compiled yet.
+    #[must_use]
+    pub fn new(compilation: &Compilation) -> Option<Self> {
+        let resources = &compilation.compiled.resources;
+        let Resource::Mesh(mesh) = &**resources.get("mesh")? else { return None };
+        Some(Self {
+            cluster: mesh.cluster.clone(),
+            mesh: mesh.domain.clone(),
+            resources: resources.clone(),
+            failover: compilation.compiled.failover.clone(),
+            accepted: compilation.accepted_losses(),
+            view: ProxyView::sharing(Proxy::default(), resources.clone()),
+            files: Arc::clone(compilation.files()),
+            workloads: compilation.workloads().clone(),
+            entries: Mutex::default(),
+            ambient_pods: OnceLock::new(),
+            authentications: OnceLock::new(),
+        })
+    }
+
+    /// Returns what the proxy of a local workload knows.
+    pub(super) fn view_of(&self, caller: &Caller) -> ProxyView {
+        let proxy = Proxy {
+            namespace: caller.namespace.clone(),
+            labels: caller.labels.clone(),
+            service_account: caller.service_account.clone(),
+            address: caller.address,
+            ..Proxy::default()
+        };
+        let mut view = ProxyView::sharing(proxy, self.resources.clone());
+        if caller.is_ingress {
+            // The calls of an ingress are remembered behind its routes, so the view can do without its Gateways.
+            view.proxy.ingress_ports = Some(BTreeMap::new());
+            view.scope = Default::default();
+        }
+        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        view.external_hosts =
+            Arc::clone(entries.entry((caller.namespace.clone(), view.scope.origin.clone())).or_default());
+        view
+    }
+
+    pub(super) fn exported(&self, service: &ServiceName) -> Option<KnownService> {
+        self.view.service(service).filter(|known| known.service.exported.is_some())
+    }
+
+    /// Returns the Service of a host that proxies call by themselves, if that name leads to no endpoint.
+    pub(super) fn without_endpoints(&self, host: &str) -> Option<ServiceName> {
+        let (name, scope) = ServiceName::from_host(host)?;
+        let has_endpoint = |known: KnownService| {
+            let reaches_remote = scope == HostScope::ClusterSet || known.service.global;
+            known.local.iter().any(|one| one.state.is_usable()) || reaches_remote && !known.remote.is_empty()
+        };
+        let is_alias = self.view.resource(&format!("external/{name}")).is_some();
+        (!is_alias && !self.view.service(&name).is_some_and(has_endpoint)).then_some(name)
+    }
+
+    pub(super) fn trust_domains(&self, aliases: &[String]) -> TrustDomains {
+        TrustDomains { mesh: self.mesh.clone(), cluster: self.cluster.clone(), aliases: aliases.to_vec() }
+    }
+
+    /// Returns a text with a placeholder for the name of the cluster, so that rules about "this cluster" compare equal.
+    pub(super) fn without_own_name(&self, text: &str) -> String {
+        text.replace(self.cluster.as_str(), "\0")
+    }
+
+    pub(super) fn is_ambient(&self, endpoint: &Endpoint) -> bool {
+        let all = || self.workloads.iter().filter(|one| one.is_ambient()).map(|one| one.id.clone()).collect();
+        self.ambient_pods.get_or_init(all).contains(&endpoint.id)
+    }
+
+    /// Names the RequestAuthentication that gives a workload an issuer. Compiled JWT rules do not have their origin.
+    pub(super) fn authentication(&self, issuer: &str, namespace: &str, labels: &Labels) -> String {
+        let selects = |object: &&Arc<Object>| {
+            let Body::Security(SecuritySpec::Request(spec)) = &object.body else { return false };
+            spec.selector.match_labels.iter().all(|(name, value)| labels.get(name) == Some(value))
+        };
+        let all = self.authentications.get_or_init(|| authentications(&self.files)).get(issuer);
+        let selecting: Vec<_> = all.into_iter().flatten().filter(selects).map(|object| &object.metadata).collect();
+        let own: Vec<_> = selecting.iter().copied().filter(|one| one.namespace == namespace).collect();
+        match (own.as_slice(), selecting.as_slice()) {
+            ([only], _) | ([], [only]) => format!("RequestAuthentication {}/{}", only.namespace, only.name),
+            _ => "a RequestAuthentication".into(),
+        }
+    }
+}
+
+fn authentications(files: &Files) -> BTreeMap<String, Vec<Arc<Object>>> {
+    let mut by_issuer = BTreeMap::<_, Vec<_>>::new();
+    for object in files.values().flat_map(|file| file.iter()) {
+        let Body::Security(SecuritySpec::Request(spec)) = &object.body else { continue };
+        for issuer in BTreeSet::from_iter(spec.jwt_rules.iter().map(|rule| &rule.issuer)) {
+            by_issuer.entry(issuer.clone()).or_default().push(Arc::clone(object));
+        }
+    }
+    by_issuer
+}

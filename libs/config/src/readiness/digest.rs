@@ -1,0 +1,45 @@
+//! What stands for a value in an answer to another cluster.
+//!
+//! A cryptographic hash would let its reader test guesses, and so find a weak key. A digest is therefore too short to
+//! single out a value: it has 16 bits, and 8 bits for a value that may be a secret. It has no salt, because each further
+//! digest of the same value would tell more bits. The price is that 1 of 256 changed secrets goes unnoticed.
+
+use isthmus_mesh::hash::{fnv1a, mix};
+use serde::{Deserialize, Serialize};
+
+/// The version of the digests and of what they are made from. Answers of another version are not compared.
+pub(super) const VERSION: u32 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Digest(u16);
+
+impl Digest {
+    pub(super) fn of(bytes: impl AsRef<[u8]>) -> Self {
+        Self(mix(fnv1a(bytes.as_ref().iter().copied())) as u16)
+    }
+
+    pub(super) fn of_secret(bytes: impl AsRef<[u8]>) -> Self {
+        Self(Self::of(bytes).0 & 0xff)
+    }
+
+    pub(super) fn of_json(value: &impl Serialize) -> Self {
+        Self::of(json(value))
+    }
+}
+
+/// Returns the JSON of a part of the model. The feed sends the same JSON, so it always exists.
+pub(super) fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_else(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dictionary_has_many_words_with_the_digest_of_a_secret() {
+        let digest = Digest::of_secret("password1");
+        let fitting = (0..25_600).filter(|number| Digest::of_secret(format!("password{number}")) == digest);
+        assert!((50..200).contains(&fitting.count()));
+    }
+}

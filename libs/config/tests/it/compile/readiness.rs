@@ -1,0 +1,7 @@
+//! What three clusters find when they rehearse. `till` in north calls `orders`, which runs in east with a standby in west.
+
+mod admission;
+mod answers;
+mod calls;
+mod fleet;
+mod protections;

@@ -1,0 +1,148 @@
+//! Whether a standby would admit a caller.
+
+use isthmus_mesh::readiness::Caller;
+
+use super::fleet::{ALL, BOTH, Fleet, ORDERS, call, deny, differing, from, login, to};
+use crate::compile::support::yaml;
+
+const POLICY: &str = "AuthorizationPolicy";
+
+#[test]
+fn a_standby_must_admit_what_the_cluster_in_use_admits() {
+    let till = from("principals: [cluster.local/ns/shop/sa/till]");
+    let web = from("principals: [cluster.local/ns/shop/sa/web]");
+    let with_key = |key: &str| format!("rules: [{{when: [{{key: 'request.headers[x-key]', values: [{key}]}}]}}]");
+    let custom = |rules: &str| format!("action: CUSTOM, provider: {{name: opa}}, {rules}");
+    for (east, west, expected) in [
+        (till.as_str(), web.as_str(), "Loss: shop/orders in west would deny shop/till from north & shop/p0"),
+        (&web, &web, ""),
+        (&web, &till, ""),
+        (&with_key("new"), &with_key("old"), "Loss & some calls"),
+        ("", "rules: []", "Loss & no rule"),
+        ("", &deny(&till), "Loss & DENY rule"),
+        ("", &deny(&to("paths: [/*]")), "Loss & DENY rule"),
+        ("", &to("ports: ['80']"), "Loss"),
+        ("", &to("ports: ['8000'], methods: [GET]"), ""),
+        (&to("methods: [GET]"), &to("methods: [POST]"), "Loss"),
+        (&to("methods: [GET, POST]"), &to("methods: [GET]"), ""),
+        (&to("paths: [/a, /b]"), &to("paths: [/a]"), "Loss & some calls"),
+        (&to("paths: [/api/a, /b]"), &to("paths: [/b, /api/*]"), ""),
+        ("", &from("requestPrincipals: ['*']"), "Loss & no RequestAuthentication"),
+        ("", &custom("rules: [{}]"), "Loss & provider that is not defined"),
+        ("", &custom(&to("paths: [/a]")), "Loss & some calls & provider"),
+    ] {
+        differing(POLICY, east, west).expect(expected);
+    }
+    differing(POLICY, "", &from("requestPrincipals: ['*']"))
+        .protect(BOTH, "RequestAuthentication", &login("a", ""))
+        .expect("Loss & need none today");
+    let mut fleet = differing(POLICY, "", &to("methods: [GET]"));
+    fleet.till_call.methods.insert("POST".into());
+    fleet.expect("Loss & the POST requests of shop/till");
+}
+
+#[test]
+fn a_provider_needs_an_endpoint_and_must_fail_closed() {
+    let provider = "{name: opa, envoyExtAuthzHttp: {service: opa.shop.svc.cluster.local, port: 80}}";
+    let config = yaml(
+        "IstioOperator istio-system/mesh",
+        "",
+        &format!("spec: {{meshConfig: {{extensionProviders: [{provider}]}}}}"),
+    );
+    let fleet = Fleet::new().change(BOTH, |cluster| cluster.set_file("mesh", &config)).run("east", "opa", "v1");
+    let fleet = fleet.protect(BOTH, POLICY, "action: CUSTOM, provider: {name: opa}, rules: [{}]");
+    assert_eq!(fleet.configuration("west").missing_authorizers(None), ["opa.shop.svc.cluster.local"]);
+    let fleet = fleet.expect("Loss & no ready endpoint").run("west", "opa", "v1").expect("");
+    let open = config.replace("port: 80", "port: 80, failOpen: true");
+    fleet.change("west", |west| west.set_file("mesh", &open)).expect("Unprotected & failOpen");
+}
+
+#[test]
+fn a_caller_of_another_cluster_has_no_address() {
+    for rule in [from("ipBlocks: [10.0.0.0/8]"), deny(&from("ipBlocks: [192.0.2.0/24]"))] {
+        Fleet { till_in: "east", ..differing(POLICY, &rule, &rule) }.expect("Loss & in west would deny & by address");
+    }
+}
+
+#[test]
+fn a_condition_on_http_closes_a_tcp_port() {
+    let mut fleet = differing(POLICY, "", &deny(&to("paths: [/admin]"))).service(BOTH, "orders", "name: tcp, port: 80");
+    fleet.till_call.is_tcp = true;
+    fleet.expect("Loss & carries TCP");
+}
+
+#[test]
+fn a_cluster_that_is_ruled_out_is_not_asked() {
+    let policy = "services: {names: [orders]}, constraints: {never: [west]}";
+    differing(POLICY, "", "rules: []").apply(ALL, "FailoverPolicy orders", policy).expect("");
+}
+
+#[test]
+fn the_policies_of_a_waypoint_see_the_caller_and_those_of_the_pods_see_the_waypoint() {
+    let namespace = yaml("Namespace shop/shop", "labels: {istio.io/use-waypoint: waypoint}", "");
+    let gateway = "gatewayClassName: istio-waypoint, listeners: [{name: mesh, port: 15008, protocol: HBONE}]";
+    let only = |account: &str| from(&format!("principals: [cluster.local/ns/shop/sa/{account}]"));
+    let at_service = |account| format!("targetRefs: [{{kind: Service, name: orders}}], {}", only(account));
+    let fleet = Fleet::new().change(BOTH, |one| one.set_file("namespace", &namespace)).apply(
+        BOTH,
+        "ApiGateway waypoint",
+        gateway,
+    );
+    let fleet = fleet.protect(BOTH, POLICY, &only("waypoint")).apply(
+        "east",
+        "AuthorizationPolicy callers",
+        &at_service("till"),
+    );
+    let fleet = fleet.expect("Unprotected & shop/callers");
+    let fleet = fleet.apply("west", "AuthorizationPolicy callers", &at_service("till")).expect("");
+    fleet.apply("west", "AuthorizationPolicy callers", &at_service("web")).expect("Loss & shop/callers");
+}
+
+#[test]
+fn visitors_arrive_under_the_identity_of_the_standbys_ingress() {
+    let callers = from("principals: [cluster.local/ns/shop/sa/till, east.mesh.local/ns/shop/sa/edge]");
+    let mut fleet = differing(POLICY, &callers, &callers);
+    let mut ingress = Caller::new("shop/edge", "shop", "edge");
+    ingress.is_ingress = true;
+    ingress.labels.insert("app".into(), "edge".into());
+    fleet.visits.push((ingress, call("orders.shop.svc.cluster.local")));
+    let gateway = "selector: {app: edge}, servers: [{hosts: ['*'], port: {number: 80, name: web, protocol: HTTP}}]";
+    fleet.expect("").apply("west", "Gateway edge", gateway).expect("Loss & deny shop/edge from west & trust domain");
+}
+
+#[test]
+fn a_limit_holds_above_the_rate_of_all_pods() {
+    let rates =
+        |fleet: Fleet| Vec::from_iter(fleet.findings().iter().map(|one| one.condition.above_per_minute.unwrap()));
+    let limit = |fields: &str| format!("rules: [{{name: all, {fields}}}]");
+    for (east, west, expected) in [
+        ("requests: 500", "requests: 2", vec![240]),
+        ("requests: 500", "requests: 2, per: [Caller]", vec![240]),
+        ("requests: 500", "requests: 2, match: {callers: [shop/web]}", vec![]),
+        ("requests: 500", "requests: 2, match: {path: {exact: /a}}", vec![]),
+        ("requests: 500, match: {path: {exact: /a}}", "requests: 2, match: {path: {exact: /a}}", vec![240]),
+    ] {
+        assert_eq!(
+            rates(differing("RateLimit", &limit(east), &limit(west)).run("west", "orders", "v1")),
+            expected,
+            "{west}"
+        );
+    }
+    differing("RateLimit", "", &format!("scope: Cluster, {}", limit("requests: 2")))
+        .run("west", "orders", "v1")
+        .expect("Loss & shop/orders in west & RateLimit shop/p0 allows 2 a second");
+}
+
+#[test]
+fn a_subset_or_a_port_is_lost_with_the_last_cluster_that_has_it() {
+    let route = format!("hosts: [{ORDERS}], http: [{{route: [{{destination: {{host: {ORDERS}, subset: v2}}}}]}}]");
+    let rule = format!("host: {ORDERS}, subsets: [{{name: v2, labels: {{version: v2}}}}]");
+    let fleet = Fleet::new().run("east", "orders", "v2").expect("");
+    let fleet = fleet.apply(ALL, "VirtualService orders", &route).apply(ALL, "DestinationRule orders", &rule);
+    assert_eq!(fleet.findings()[0].condition.without, ["east".parse().unwrap()].into());
+    fleet
+        .expect("Loss & subset v2 of DestinationRule shop/orders & version=v2 in west")
+        .run("west", "orders", "v2")
+        .expect("");
+    Fleet::new().service("west", "orders", "name: http-new, port: 81").expect("Loss & in west has no port 80");
+}
