@@ -19,7 +19,7 @@ use super::{
     Failover,
     operations::ActiveOperation,
     reason::explain_active,
-    steering::{RATE_WINDOW, traffic_split},
+    steering::{per_second, traffic_split},
 };
 use crate::{
     api::{FailoverRow, OperationRow, TierClusterRow},
@@ -91,7 +91,7 @@ impl Failover {
                 .chain(self.failed_connections.notes(service, now))
                 .chain(self.single_active.notes(service))
                 .collect(),
-            refused_per_second: self.steering.refused_recently(now, service) as f64 / RATE_WINDOW.as_secs_f64(),
+            refused_per_second: per_second(self.steering.refused_recently(now, service), now),
             // The reconciler has these measurements.
             spilled: BTreeMap::new(),
         }
@@ -145,8 +145,8 @@ impl Failover {
             changes_when: decision.changes_when.clone(),
             since_seconds: now.saturating_sub(decision.since).as_secs(),
             limit: self.limits.local_quota(service, decision, remote_count),
-            rate_limited_per_second: recent.rate_limited as f64 / RATE_WINDOW.as_secs_f64(),
-            requests_per_second: recent.requests as f64 / RATE_WINDOW.as_secs_f64(),
+            rate_limited_per_second: per_second(recent.rate_limited, now),
+            requests_per_second: per_second(recent.requests, now),
             error_rate: recent.error_rate(),
             failed_ratio: Some(self.steering.failed_ratio(now, service, cluster)),
             p90_ms: u64::try_from(p90_ms).unwrap_or(u64::MAX),

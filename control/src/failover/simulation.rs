@@ -20,7 +20,7 @@ use isthmus_mesh::{
 
 use super::{
     DecisionInputs, Failover,
-    steering::{AssumedState, RATE_WINDOW},
+    steering::{AssumedState, per_second},
 };
 use crate::api::{RampingShare, Scenario, ServiceForecast};
 
@@ -93,7 +93,7 @@ fn request_rate(failover: &Failover, service: &ServiceName, targets: &[ForecastT
     let sent: u64 = recent.iter().map(|stats| stats.requests).sum();
     // A request that goes on to the next cluster counts at each limit, and is refused only at the last one.
     let refused = recent.iter().map(|stats| stats.rate_limited).min().unwrap_or_default();
-    (sent + refused) as f64 / RATE_WINDOW.as_secs_f64()
+    per_second(sent + refused, now)
 }
 
 /// Returns the shares that are still changing, with their targets.

@@ -36,6 +36,12 @@ pub type ByServiceAndCluster<T> = BTreeMap<ServiceName, BTreeMap<ClusterName, T>
 /// services, and its cost a second so stays the same.
 const SAVE_DELAY: Duration = Duration::from_secs(1);
 
+/// Returns the rate of what was counted in the last [`RATE_WINDOW`]. The last second of that window is not over
+/// yet, so only the part that has passed counts.
+pub(super) fn per_second(count: u64, now: Duration) -> f64 {
+    count as f64 / (RATE_WINDOW.as_secs_f64() - 1.0 + now.as_secs_f64().fract())
+}
+
 /// The state of a cluster in a simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct AssumedState {

@@ -180,13 +180,25 @@ fn ramping_shares_are_listed_and_predicted_at_their_target() {
 #[test]
 fn a_request_that_a_limit_diverts_is_counted_once() {
     let mut control = VirtualControl::new(&tiers()[1..]);
-    control.report("us-west", 5, 30);
-    control.report("us-east", 30, 0);
+    control.report("us-west", 4, 24);
+    control.report("us-east", 24, 0);
     assert_eq!(control.simulate(&["eu-west"], &[]).requests_per_second, 7.0);
     // Without another cluster, rate-limited requests are refused.
     let mut control = VirtualControl::new(&tiers()[1..2]);
-    control.report("us-west", 5, 30);
+    control.report("us-west", 4, 24);
     assert_eq!(control.simulate(&["eu-west"], &[]).requests_per_second, 7.0);
+}
+
+#[test]
+fn a_steady_rate_is_right_at_any_time_within_a_second() {
+    let mut control = VirtualControl::new(&tiers()[1..]);
+    for tick in 0..14 {
+        control.report("us-west", 5, 0);
+        control.run_ticks(1);
+        if tick >= 10 {
+            assert_eq!(control.simulate(&[], &[]).requests_per_second, 10.0);
+        }
+    }
 }
 
 fn any_tiers() -> impl Strategy<Value = Vec<Vec<TierClusterSpec>>> {
