@@ -183,6 +183,7 @@ async fn serve_routed(
         exchange.watch(serving, || pending.cancel()).await
     };
     pending.answered();
+    route.record_call(&outcome, &record);
     let is_local = outcome.response.is_err() || outcome.upstream.is_empty();
     record.upstream = Arc::clone(&outcome.upstream);
     let (mut response, guard, on_end) = into_response(&mut record, outcome);

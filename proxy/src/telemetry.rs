@@ -3,6 +3,7 @@
 mod access_log;
 mod attributes;
 pub(crate) mod call_span;
+pub(crate) mod calls;
 pub(crate) mod certificate;
 pub(crate) mod decisions;
 pub(crate) mod details;

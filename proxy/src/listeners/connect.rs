@@ -36,6 +36,7 @@ use crate::{
     snapshot::{PodPort, ServiceState},
     telemetry::{
         Record, Reporter,
+        calls::{CallKey, OpenCall},
         details::{Downstream, Upstream},
     },
     upstream::dial,
@@ -116,7 +117,8 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
         Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),
     };
     let (tunnel, response) = Tunnel::open(request.body);
-    isthmus_http::task::spawn(downstream.carry(serve_external(worker, target, tunnel, server)));
+    let call = worker.calls.open(CallKey::passthrough(host, port, None));
+    isthmus_http::task::spawn(downstream.carry(serve_external(worker, target, tunnel, server, call)));
     response
 }
 
@@ -127,12 +129,17 @@ fn serve_captured(worker: Rc<Worker>, relay: &Downstream, to: SocketAddr, upload
     if !snapshot.synced {
         return Response::new(StatusCode::SERVICE_UNAVAILABLE);
     }
+    // With port 0, the relay only asks for the policy.
+    let is_connection = to.port() != 0;
     if !snapshot.scope.registry_only {
+        // The sidecar never learns how the relay fares, so the attempt counts as a call.
+        if is_connection {
+            worker.calls.record(CallKey::passthrough(&to.ip().to_string(), to.port(), None));
+        }
         return Response::new(StatusCode::MISDIRECTED_REQUEST);
     }
     let (tunnel, response) = Tunnel::open(upload);
-    // With port 0, the relay only asks for the policy.
-    if to.port() != 0 {
+    if is_connection {
         let downstream = Rc::new(Downstream { local: to.to_string(), ..relay.clone() });
         isthmus_http::task::spawn(downstream.carry(async move {
             let _in_flight = worker.shared.in_flight.enter();
@@ -187,7 +194,13 @@ async fn connect_to_pod(
 }
 
 /// Copies bytes between a client and a host outside the mesh, and records the connection.
-async fn serve_external(worker: Rc<Worker>, authority: String, mut tunnel: Tunnel, mut server: TcpStream) {
+async fn serve_external(
+    worker: Rc<Worker>,
+    authority: String,
+    mut tunnel: Tunnel,
+    mut server: TcpStream,
+    _call: OpenCall,
+) {
     let (began, peers) = (Instant::now(), [Arc::clone(&worker.shared.workload_labels), unknown_peer(&worker)]);
     let mut record = Record::new(Reporter::Source, peers, worker.external_host(&authority), authority.into());
     record.mutual_tls = false;

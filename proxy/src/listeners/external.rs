@@ -12,7 +12,7 @@ use std::{
 use isthmus_http::{Rewind, Transport};
 use isthmus_mesh::{
     name::HostScope,
-    request::{external_hosts::Naming, response_flag::ResponseFlag},
+    request::{external_hosts::Naming, response_flag::ResponseFlag, route::split_authority},
     statement::Protocol,
 };
 use socket2::{SockRef, TcpKeepalive};
@@ -27,10 +27,11 @@ use crate::{
     },
     routing::{
         forward::{connect_by_address, istio_hop_to},
-        route::destination::Called,
+        route::destination::{Called, call::RoutedCall},
     },
     telemetry::{
         DestinationService, Record, Reporter,
+        calls::{CallKey, OpenCall},
         details::{Downstream, Upstream},
     },
     upstream::{dial::Dial, inner_protocol::InnerProtocol, istio::IstioHop},
@@ -110,6 +111,21 @@ fn new_record(worker: &Worker, service: Arc<DestinationService>, to: SocketAddr,
     record
 }
 
+/// Records a connection that is passed on: as a call to a Service without sidecars, or else to an outside host.
+fn open_call(worker: &Worker, to: SocketAddr, record: &Record) -> Option<OpenCall> {
+    let snapshot = worker.shared.snapshot.load();
+    if let Some(call) = RoutedCall::to_address(&snapshot, to) {
+        return Some(worker.calls.open(call.key(record)));
+    }
+    // The address of a pod means nothing in another cluster.
+    if record.mutual_tls || snapshot.is_known_outside_istio(to.ip()) {
+        return None;
+    }
+    let server_name = record.details.downstream.as_deref().map(|client| client.server_name.as_str());
+    let host = server_name.filter(|name| !name.is_empty()).unwrap_or_else(|| split_authority(&record.upstream).0);
+    Some(worker.calls.open(CallKey::passthrough(host, to.port(), None)))
+}
+
 /// Passes a connection to its original destination.
 pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to: SocketAddr, from: Rc<Downstream>) {
     let (began, mut record) = (Instant::now(), new_record(worker, Arc::clone(&worker.shared.passthrough), to, from));
@@ -124,6 +140,7 @@ pub(super) async fn pass_through(worker: &Worker, mut client: impl Transport, to
     let connecting = async { Dial::external(real_address(worker, to).await?).connect(worker.shared.network()).await };
     match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(Ok(mut server)) => {
+            let _open_call = open_call(worker, to, &record);
             record.details.upstream = Some(Upstream::new(&server, String::new()));
             // The application's keepalive ends at the sidecar, so the sidecar finds out for it whether the server is
             // alive.
@@ -178,6 +195,7 @@ async fn pass_to_workload(
     match connected.map_err(std::io::Error::from).flatten() {
         Ok((mut server, peer)) => {
             record.mutual_tls = peer.identity().is_some();
+            let _open_call = open_call(worker, to, &record);
             record.details.upstream.clone_from(&peer.upstream);
             let set_labels = |record: &mut Record| record.destination = peer.labels();
             if !copy_and_record(worker, &mut record, &peer, set_labels, |_| (), &mut client, &mut server)

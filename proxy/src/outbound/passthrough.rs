@@ -19,7 +19,7 @@ use crate::{
         forward::{self, Outcome},
         route::RequestInfo,
     },
-    telemetry::{DestinationService, details::Downstream},
+    telemetry::{DestinationService, calls::CallKey, details::Downstream, head::authority},
     upstream::dial::Dial,
     worker::Worker,
 };
@@ -28,11 +28,13 @@ use crate::{
 pub(crate) struct StaticUpstream {
     address: SocketAddr,
     name: Arc<str>,
+    /// True if the client has chosen it, and false for the fixed upstream of a listener.
+    is_passthrough: bool,
 }
 
 impl StaticUpstream {
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, name: address.to_string().into() }
+        Self { address, name: address.to_string().into(), is_passthrough: false }
     }
 }
 
@@ -106,7 +108,8 @@ pub(super) async fn to_unknown(
         return refuse(worker, info, ResponseFlag::NoRouteFound, format!("{address} is a port of the sidecar itself"));
     }
     let labels = worker.external_host(info.head.authority());
-    to_address(worker, info, &StaticUpstream::new(address), &labels, request).await
+    let upstream = StaticUpstream { is_passthrough: true, ..StaticUpstream::new(address) };
+    to_address(worker, info, &upstream, &labels, request).await
 }
 
 fn refuse(worker: &Rc<Worker>, info: RequestInfo, flag: ResponseFlag, detail: String) -> Response {
@@ -152,5 +155,10 @@ pub(super) async fn to_address(
         },
         Err(error) => Outcome::from_error(error),
     };
+    // The address of a pod in the mesh means nothing in another cluster.
+    if upstream.is_passthrough && !record.mutual_tls && outcome.is_accepted() {
+        let (host, _) = split_authority(authority(&request.head));
+        worker.calls.record(CallKey::passthrough(host, upstream.address.port(), Some(request.head.method.as_str())));
+    }
     respond(worker, measurement, record, outcome)
 }

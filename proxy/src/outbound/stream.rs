@@ -34,7 +34,7 @@ use crate::{
             switchover::open,
             tcp::{OpenWhen, OpenedStream, Opening, open_direct},
         },
-        route::destination::{Called, Destination, Unroutable, log_route},
+        route::destination::{Called, Destination, Unroutable, call::RoutedCall, log_route},
     },
     security::Permit,
     snapshot::ServiceState,
@@ -49,6 +49,8 @@ pub(crate) struct ServiceConnection {
     began: Instant,
     /// Only a connection to a host with policies has one.
     permit: Option<Permit>,
+    /// It is recorded only once the connection is used, because the client may still turn out to speak HTTP.
+    call: Option<RoutedCall<'static>>,
     pub(crate) record: Record,
 }
 
@@ -78,6 +80,7 @@ impl ServiceConnection {
         };
         // The routes of streams have no names.
         log_route("stream", || None, &destination);
+        let call = destination.as_ref().ok().map(|destination| destination.call(called, port).into_owned());
         let mut permit = None;
         let opened = match destination {
             Ok(ref destination) => {
@@ -91,6 +94,7 @@ impl ServiceConnection {
                             opened: Err((ResponseFlag::UpstreamConnectionFailure, reason)),
                             began,
                             permit,
+                            call,
                             record,
                         };
                     }
@@ -101,7 +105,7 @@ impl ServiceConnection {
             }
             Err(unroutable) => Err(unroutable),
         };
-        Self { opened, began, permit, record }
+        Self { opened, began, permit, call, record }
     }
 
     /// Returns a connection that has nowhere to go.
@@ -116,6 +120,7 @@ impl ServiceConnection {
             opened: Err(reason),
             began: Instant::now(),
             permit: None,
+            call: None,
             record: new_record(worker, called, port, client),
         }
     }
@@ -155,7 +160,7 @@ impl ServiceConnection {
 
     /// As [`Self::proxy`], but resets both sides when `end` completes.
     pub(crate) async fn proxy_until(self, worker: &Rc<Worker>, client: &mut impl Transport, end: impl Future) {
-        let Self { opened: Ok(opened), began, permit, mut record } = self else {
+        let Self { opened: Ok(opened), began, permit, call, mut record } = self else {
             client.reset();
             return self.record_failure(worker);
         };
@@ -168,6 +173,7 @@ impl ServiceConnection {
             record.details.failure = Some(abandoned::REASON.into());
             return record_end(worker, record, began);
         }
+        let _open_call = call.map(|call| worker.calls.open(call.key(&record)));
         record.upstream = upstream;
         record.details.upstream.clone_from(&peer.upstream);
         let set_labels = |record: &mut Record| record.destination = peer.labels();
@@ -313,7 +319,8 @@ where
         .map_err(|detail| (ResponseFlag::UpstreamConnectionFailure, detail));
     let record =
         new_record(worker, Some(Called { state, scope: HostScope::Cluster }), target.port, worker.downstream(client));
-    ServiceConnection { opened, began, permit: None, record }.proxy(worker, client).await;
+    let call = RoutedCall::to_address(&worker.shared.snapshot.load(), target.address);
+    ServiceConnection { opened, began, permit: None, call, record }.proxy(worker, client).await;
 }
 
 /// Returns the record of a connection that begins.

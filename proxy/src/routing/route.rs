@@ -192,6 +192,16 @@ impl<'a> SelectedRoute<'a> {
         outcome
     }
 
+    /// Records the call if the destination has accepted the request.
+    pub(crate) fn record_call(&self, outcome: &Outcome, record: &Record) {
+        if let Ok(destination) = &self.destination
+            && self.is_forwarded.get()
+            && outcome.is_accepted()
+        {
+            self.worker.calls.record(destination.call(self.called, self.routing.port).key(record));
+        }
+    }
+
     /// Counts the response for its service if the proxy has made it without asking any cluster.
     pub(crate) fn count_own_answer(&self, response: &Response) {
         if self.is_forwarded.get() {

@@ -72,6 +72,17 @@ impl Snapshot {
         destination
     }
 
+    /// Returns the service whose name resolves to an address, with the scope of that name and the service's port. Only the
+    /// name of a headless Service resolves to a pod. Other clients of a pod, such as Prometheus, depend on no service.
+    pub(crate) fn service_resolving_to(&self, to: SocketAddr) -> Option<(Arc<ServiceState>, HostScope, u16)> {
+        if let Some((name, scope)) = self.service_at(clusterset_ip::to_ipv4(to.ip())) {
+            return Some((self.callable(name, to.port())?, scope, to.port()));
+        }
+        self.endpoints_at(to).find_map(|(name, (state, _, port), _)| {
+            (name.is_kubernetes() && state.service.cluster_ips.is_empty()).then_some((state, HostScope::Cluster, port))
+        })
+    }
+
     /// Returns the service that a workload with a sidecar offers at this address and port. Of several, the first by name.
     pub(crate) fn workload_by_address(&self, at: SocketAddr) -> Option<ServiceEndpoint> {
         self.workload_through(at, |_| true)
@@ -251,6 +262,16 @@ mod tests {
         assert_eq!(resolve(&snapshot_with(false, true, false, true), "10.96.0.7:80"), "passthrough");
         assert_eq!(resolve(&snapshot_with(true, true, false, true), "10.96.0.7:80"), "bookinfo/details Cluster");
         assert_eq!(resolve(&snapshot_with(true, true, false, false), "10.96.0.7:80"), "passthrough");
+    }
+
+    #[test]
+    fn a_cluster_ip_stands_for_its_service_even_without_sidecars_and_a_pod_ip_does_not() {
+        let port = |has_pod, to: &str| {
+            let snapshot = snapshot_with(false, true, has_pod, false);
+            snapshot.service_resolving_to(to.parse().unwrap()).map(|(_, scope, port)| (scope, port))
+        };
+        assert_eq!(port(false, "10.96.0.7:80"), Some((HostScope::Cluster, 80)));
+        assert_eq!(port(true, "10.244.1.9:8080"), None);
     }
 
     #[test]

@@ -31,6 +31,7 @@ pub(crate) struct LocalPart<'a> {
 #[derive(Clone)]
 pub(crate) struct Whole {
     pub(crate) service: ServiceName,
+    pub(crate) clusterset_host: Arc<str>,
     pub(crate) port: u16,
     /// The subset and port of the part's own service.
     pub(super) part_subset: Option<String>,
@@ -156,6 +157,7 @@ impl Snapshot {
             parts: PartStates::default(),
             whole: Some(Box::new(Whole {
                 service: name.clone(),
+                clusterset_host: name.clusterset_host().into(),
                 port: part.whole_port,
                 part_subset: part.subset.map(String::from),
                 part_port: part.port,

@@ -1,5 +1,6 @@
 //! The connection to control: receives configuration, registers the workload, and sends load reports.
 
+mod call_reports;
 mod fence_reports;
 mod follower;
 mod readiness;
@@ -29,7 +30,7 @@ use crate::{
     clock::now,
     config::Config,
     snapshot::{Builder, ServiceState},
-    telemetry::Metrics,
+    telemetry::{Metrics, calls::Selection},
     upstream::cluster::RequestCounts,
     worker::Shared,
 };
@@ -149,6 +150,7 @@ pub(crate) fn registration(config: &Config, state: &str) -> Registration {
 pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Reporter, drain: Drain) {
     tokio::spawn(super::open_connections::report(Arc::clone(&shared), reporter.clone()));
     tokio::spawn(fence_reports::send(Arc::clone(&shared), reporter.clone()));
+    let mut schedule = call_reports::Schedule::new(&reporter);
     let mut skipped = 0;
     while drain.unless_draining(tokio::time::sleep(REPORT_INTERVAL)).await.is_some() {
         let load_stats = std::mem::take(&mut *shared.load_stats.lock());
@@ -163,14 +165,21 @@ pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Repo
             services: service_load_reports(&shared, &metrics),
             refused: shared.refusals.take(),
             closed: shared.closed_counts.take(),
+            calls: call_reports::collect(&shared, schedule.next(now())),
             ..Report::default()
         };
         skipped += 1;
         if report != Report::default() || skipped >= IDLE_REPORT_EVERY {
             let certificate_expires_ms = to_unix_ms(shared.connector.identity().leaf().not_after);
-            reporter.report(Report { certificate_expires_ms, ..report });
+            // Without the field, control would take this proxy for an older one, whose calls are unknown.
+            let calls = Some(report.calls.unwrap_or_default());
+            reporter.report(Report { certificate_expires_ms, calls, ..report });
             skipped = 0;
         }
+    }
+    // A short job may have made its only call just now.
+    if let Some(calls) = call_reports::collect(&shared, Selection::Used) {
+        reporter.report(Report { calls: Some(calls), ..Report::default() });
     }
 }
 

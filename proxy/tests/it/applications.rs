@@ -2,6 +2,7 @@
 //! responses, in one cluster and across two. `shapes` compares the messages themselves.
 
 mod breaks;
+mod calls;
 mod changes;
 mod connections;
 mod egress;

@@ -3,11 +3,14 @@
 use std::{any::Any, rc::Rc, sync::Arc};
 
 use isthmus_http::{Reset, Response};
-use isthmus_mesh::request::response_flag::ResponseFlag;
+use isthmus_mesh::{
+    ending::{Ending, is_rejection},
+    request::response_flag::ResponseFlag,
+};
 
 use super::attempt_error::AttemptError;
 use crate::{
-    protocol::response::{Guard, OnEnd},
+    protocol::response::{Guard, OnEnd, grpc_status_of},
     upstream::pool::Peer,
 };
 
@@ -67,6 +70,14 @@ impl Outcome {
             on_end: OnEnd::default(),
             is_undelivered: false,
         }
+    }
+
+    /// Returns true if there is a response, and its head neither fails nor rejects the request.
+    pub(crate) fn is_accepted(&self) -> bool {
+        let Ok(response) = &self.response else { return false };
+        let status = response.status.as_u16();
+        let grpc_status = grpc_status_of(response);
+        Ending::of_response(status, grpc_status) == Ending::Success && !is_rejection(status, grpc_status)
     }
 
     /// Returns the outcome of a request whose last attempt failed.

@@ -1,5 +1,7 @@
 //! Finds the service, scope and port that a route's destination stands for.
 
+pub(crate) mod call;
+
 use std::{borrow::Cow, sync::Arc};
 
 use isthmus_mesh::{

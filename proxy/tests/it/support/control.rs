@@ -1,12 +1,15 @@
 //! A fake control that sends what a test tells it to, and remembers the reports of sidecars.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+};
 
 use isthmus_mesh::{model::Resource, request::rate_limit::Buckets};
 use isthmus_runtime::rate_limits;
 use isthmus_wire::feed::{
-    FeedRequest, FeedResponse, Registration, Report, Resource as WireResource, ServiceLoadReport, TokenGrant,
-    TokenRequest, feed_request,
+    FeedRequest, FeedResponse, Registration, Report, ReportedCall, Resource as WireResource, ServiceLoadReport,
+    TokenGrant, TokenRequest, feed_request,
     feed_server::{Feed, FeedServer},
     rate_limits_server::RateLimits,
 };
@@ -79,6 +82,19 @@ impl FakeControl {
         let response = FeedResponse { nonce, run, upserts, removals, synced: true, ..FeedResponse::default() };
         state.feeds.retain(|feed| feed.send(Ok(response.clone())).is_ok());
         assert!(!state.feeds.is_empty(), "a sidecar listens");
+    }
+
+    /// Returns a line for each distinct call that was reported.
+    pub fn calls(&self) -> BTreeSet<String> {
+        let mut lines = BTreeSet::new();
+        for report in self.0.lock().unwrap().reports.iter().filter_map(|report| report.calls.as_ref()) {
+            let caller = if report.is_ingress { "ingress" } else { "sidecar" };
+            for ReportedCall { host, port, is_tcp, method, destination, subset, .. } in &report.calls {
+                let method = if *is_tcp { "TCP" } else { method };
+                lines.insert(format!("{caller} {method} {host}:{port} {destination} {subset}").trim_end().to_owned());
+            }
+        }
+        lines
     }
 
     /// Returns the sum of the load reports for a service and a cluster.
