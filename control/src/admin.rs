@@ -14,6 +14,7 @@ use axum::{
     routing::{delete, get, post},
 };
 use isthmus_mesh::name::{ClusterName, InvalidName};
+use isthmus_runtime::wall_clock::unix_ms;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,7 @@ pub(crate) fn router(reconciler: Handle, authors: Authors) -> Router {
             "/api/services",
             get(|State(reconciler): State<Handle>| table(reconciler, Some(LargeTable::Services), |rows| rows.services)),
         )
+        .route("/api/calls", get(calls))
         .route("/api/endpoints", get(endpoints))
         .route("/api/proxies", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.clients)))
         .route("/api/proxies/{name}/forget", post(forget_proxy))
@@ -77,6 +79,13 @@ struct EndpointsQuery {
 
 async fn endpoints(State(reconciler): State<Handle>, Query(query): Query<EndpointsQuery>) -> Response {
     table(reconciler, Some(LargeTable::Endpoints(query.service)), |rows| rows.endpoints).await
+}
+
+async fn calls(State(reconciler): State<Handle>) -> Response {
+    match reconciler.call(|reconciler| reconciler.saved_calls()).await {
+        Some(calls) => Json(calls.rows(unix_ms())).into_response(),
+        None => (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping").into_response(),
+    }
 }
 
 /// On a host, this says what the deletion of a pod says on Kubernetes: nothing has to wait for the sidecar any more.

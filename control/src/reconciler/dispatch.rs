@@ -184,6 +184,7 @@ impl Reconciler {
             self.schedule_compile();
         }
         self.clients.disconnect(stream, now);
+        self.call_store.memory.disconnect(stream);
         self.review_single_active();
         if let Some(gateway) = self.gateway_streams.remove(&stream)
             && !self.gateway_streams.values().any(|other| *other == gateway)

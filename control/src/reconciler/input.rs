@@ -37,6 +37,7 @@ use crate::{
 
 /// An input of the reconciler. Requests carry the channel for their response.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most inputs are reports, so a box would only add an allocation")]
 pub enum Input {
     /// The objects in force have changed.
     Sources(SourceSnapshot),

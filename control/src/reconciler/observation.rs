@@ -7,7 +7,11 @@ mod local_endpoints;
 mod measurements;
 mod processes;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use isthmus_dashboard::{
     Member, Membership, RunningOperation,
@@ -17,7 +21,7 @@ use isthmus_dashboard::{
 use isthmus_mesh::{
     failover::failure_detector::{HEARTBEAT_TIMEOUT, PATH_TIMEOUT},
     model::{ClusterHealth, Resource},
-    name::ClusterName,
+    name::{ClusterName, ServiceName, SpiffeId},
     statement::Content,
 };
 use isthmus_wire::feed::TransferReport;
@@ -75,14 +79,25 @@ pub(super) struct Observed {
     /// Those at the end of the last window, so that changing counts cause no further summaries.
     open_connections: OpenConnections,
     peers: BTreeMap<ClusterName, Peer>,
+    offline: BTreeSet<ClusterName>,
     /// The number of the next event of the history.
     next_event: u64,
 }
 
 impl Observed {
+    /// Returns the services of which a pod is an endpoint. The first names the pod in the graph of traffic.
+    pub(super) fn services_of(&self, name: &str, identity: &SpiffeId) -> Vec<ServiceName> {
+        self.catalog.endpoints.services_of(name, identity).filter_map(|service| service.parse().ok()).collect()
+    }
+
+    /// Returns the name under which the traffic lists the requests of a client.
+    pub(super) fn caller_name(&self, client: &Client) -> String {
+        self.catalog.name_of(client).into_owned()
+    }
+
     /// Returns the machines that are off or asleep, and that no cluster depends on.
     pub(super) fn offline(&self) -> impl Iterator<Item = &ClusterName> {
-        self.peers.iter().filter(|(_, peer)| peer.is_offline()).map(|(name, _)| name)
+        self.offline.iter()
     }
 }
 
@@ -96,8 +111,7 @@ impl Reconciler {
             self.observed.calls = Calls::new(&window.traffic);
             self.observed.open_connections = self.open_connections(at.now);
         }
-        let peers = rows.iter().filter(|(_, row)| !row.is_local);
-        self.observed.peers = peers.map(|(name, row)| (name.clone(), self.peer(name, row, at.unix_ms))).collect();
+        self.observe_peers(&rows, at.unix_ms);
         let members = rows.into_iter().map(|(name, row)| self.member(name, row)).collect();
         let (mesh, operations) = (self.settings.mesh.to_string(), self.running_operations(at.now));
         let catalog = self.catalog_if_due();
@@ -147,14 +161,39 @@ impl Reconciler {
         Member { name, region, zones, release, gateways, operators, policies }
     }
 
-    fn peer(&self, name: &ClusterName, row: &ClusterRow, unix_ms: u64) -> Peer {
+    /// Returns the machines that were off or asleep at the last observation.
+    pub(crate) fn offline_machines(&self) -> BTreeSet<ClusterName> {
+        self.observed.offline.clone()
+    }
+
+    fn observe_peers(&mut self, rows: &[(ClusterName, ClusterRow)], unix_ms: u64) {
+        let last_peers = std::mem::take(&mut self.observed.peers);
+        self.observed.offline.clear();
+        for (name, row) in rows.iter().filter(|(_, row)| !row.is_local) {
+            let mut peer = self.peer(name, row, unix_ms).unwrap_or_else(|| {
+                self.observed.offline.insert(name.clone());
+                // An unknown health raises no alarm in any release.
+                let why = "it is offline; no cluster depends on it, because it has no address, no vote and no exports";
+                Peer { health: Health::Unknown, why: why.into(), ..Peer::default() }
+            });
+            peer.member_error.clone_from(&row.member_error);
+            let last = last_peers.get(name);
+            peer.link.since_ms =
+                last.filter(|last| last.link.state == peer.link.state).map_or(Some(unix_ms), |last| last.link.since_ms);
+            peer.since_ms = last.filter(|last| last.health == peer.health).map_or(unix_ms, |last| last.since_ms);
+            self.observed.peers.insert(name.clone(), peer);
+        }
+    }
+
+    /// Returns `None` for a machine that is off or asleep, and that no cluster depends on.
+    fn peer(&self, name: &ClusterName, row: &ClusterRow, unix_ms: u64) -> Option<Peer> {
         // A witness only votes. It has no gateways, so there is no path to it or from it.
         let contents = self.remote_clusters.as_ref().and_then(|remote| remote.contents.get(name));
         let exports = contents.is_some_and(|contents| !contents.services().is_empty());
         let is_witness = row.gateways.is_empty() && row.tunnels == 0 && !exports;
         // Two clusters without an address have a path only by transit. The diagnosis says when they need that.
         let are_apart = row.gateways.is_empty() && row.paths.is_empty() && self.settings.advertised_gateways.is_empty();
-        let mut peer = if is_witness || are_apart || self.settings.gateways.is_empty() && row.paths.is_empty() {
+        let peer = if is_witness || are_apart || self.settings.gateways.is_empty() && row.paths.is_empty() {
             by_heartbeat(row.heartbeat_age_ms)
         } else {
             by_path(row, self.observed.measurements.bytes_per_second(name), unix_ms)
@@ -163,15 +202,8 @@ impl Reconciler {
         let declines_vote =
             info.and_then(|info| info.properties.get(VOTER_PROPERTY)).is_some_and(|vote| vote == "false");
         // A laptop only calls others, so the mesh loses nothing while it sleeps.
-        if declines_vote && !exports && row.gateways.is_empty() && is_silent(&peer, row) {
-            peer = Peer::offline();
-        }
-        peer.member_error.clone_from(&row.member_error);
-        let last = self.observed.peers.get(name);
-        peer.link.since_ms =
-            last.filter(|last| last.link.state == peer.link.state).map_or(Some(unix_ms), |last| last.link.since_ms);
-        peer.since_ms = last.filter(|last| last.health == peer.health).map_or(unix_ms, |last| last.since_ms);
-        peer
+        let is_offline = declines_vote && !exports && row.gateways.is_empty() && is_silent(&peer, row);
+        (!is_offline).then_some(peer)
     }
 
     fn status(&self) -> Status {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use isthmus_ca::Ca;
-use isthmus_runtime::{backoff::Backoff, drain::Drain, grpc};
+use isthmus_runtime::{backoff::Backoff, disk, drain::Drain, grpc};
 use isthmus_wire::{
     federation::SignedStatement,
     feed::Report,
@@ -16,11 +16,12 @@ use prost::Message as _;
 use tonic::{Status, transport::Channel};
 
 use crate::{
+    call_memory,
     clients::Role,
     reconciler::{Handle, Input},
 };
 
-/// Enough for the state of a control with a long history. All other messages are far smaller.
+/// Enough for the state of a control with a long history, and for its calls. All other messages are far smaller.
 const MAX_MESSAGE_BYTES: usize = 32 * 1024 * 1024;
 
 /// The stream from one other replica. It is reopened whenever it ends.
@@ -71,7 +72,9 @@ impl Follower {
         let mut events = client.follow(FollowRequest { name: self.name.clone() }).await?.into_inner();
         while let Some(ReplicaEvent { event }) = events.message().await? {
             backoff.reset();
-            if let Some(input) = event.map(|event| self.handle_event(event)).transpose()?.flatten() {
+            if let Some(event) = event
+                && let Some(input) = self.handle_event(event).await?
+            {
                 self.reconciler.send_local(input).await;
             }
         }
@@ -80,10 +83,20 @@ impl Follower {
 
     /// Returns the input that follows from an event. Returns `None` if its stream is unknown, or if the follower handled
     /// it.
-    fn handle_event(&mut self, event: Event) -> Result<Option<Input>, Status> {
+    async fn handle_event(&mut self, event: Event) -> Result<Option<Input>, Status> {
         Ok(Some(match event {
             Event::TrustAnchors(bytes) => {
                 self.ca.merge_anchors(&bytes, SystemTime::now()).map_err(decode_error)?;
+                return Ok(None);
+            }
+            Event::Calls(file) => {
+                // A later release may send another version, which must not end the stream.
+                match disk::parse_versioned("calls", call_memory::VERSION, &file) {
+                    Ok(calls) => _ = self.reconciler.call(|reconciler| reconciler.merge_calls(calls)).await,
+                    Err(error) => {
+                        tracing::warn!(replica = self.peer, %error, "the calls of another replica are ignored")
+                    }
+                }
                 return Ok(None);
             }
             Event::State(json) => Input::PeerState(Some(Box::new(parse_json(&json)?))),

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use isthmus_ca::Ca;
 use isthmus_mesh::name::SpiffeId;
-use isthmus_runtime::{drain::Drain, grpc::PeerIdentity};
+use isthmus_runtime::{disk, drain::Drain, grpc::PeerIdentity};
 use isthmus_wire::replicas::{FollowRequest, ReplicaEvent, replica_event::Event, replicas_server};
 use tokio::sync::{broadcast::error::RecvError, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::{
+    call_memory,
     failover::ActiveState,
     reconciler::{Handle, client_events::to_event},
 };
@@ -79,6 +80,11 @@ impl Service {
         let (current_events, mut new_events) = self.reconciler.events().subscribe();
         for event in current_events {
             send(event).await?;
+        }
+        // The follower has missed the reports so far, and the pods that sent them may be gone.
+        if let Some(calls) = self.reconciler.call(|reconciler| reconciler.saved_calls()).await {
+            let file = disk::encode_versioned("calls", call_memory::VERSION, &calls);
+            send(to_event(Event::Calls(file.map_err(|error| Status::internal(error.to_string()))?))).await?;
         }
         let (mut active_state, mut anchors_receiver) = (self.active_state.clone(), self.ca.watch_anchors());
         active_state.mark_changed();

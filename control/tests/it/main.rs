@@ -11,6 +11,7 @@
 mod api_server;
 mod authority;
 mod byzantine_member;
+mod calls;
 mod control;
 #[path = "../../../mesh-ca/tests/it/support/crl.rs"]
 mod crl;

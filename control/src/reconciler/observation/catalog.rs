@@ -11,7 +11,7 @@ use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traff
 use isthmus_mesh::{
     model::Resource,
     name::{ClusterName, ServiceName},
-    statement::Consumers,
+    statement::{Consumers, Content},
 };
 
 use super::local_endpoints::{Counts, LocalEndpoints};
@@ -90,7 +90,9 @@ impl Reconciler {
         if !(has_changed && age >= last.pause_ms || last.has_trouble && age >= REFRESH_MS) {
             return None;
         }
-        self.observed.catalog.endpoints.update(&self.compiled.resources);
+        if self.observed.catalog.endpoints.update(&self.compiled.resources) {
+            self.follow_services_of_callers();
+        }
         self.observed.catalog.follow(&self.compiled.failover_by_service, &self.settings.cluster);
         let catalog = self.catalog();
         self.observed.catalog = LastCatalog {
@@ -138,11 +140,14 @@ impl Reconciler {
     fn entry(&self, service: &ServiceName) -> Entry {
         let counts = self.observed.catalog.endpoints.of_service(service);
         let Counts { healthy, total, versions } = counts.cloned().unwrap_or_default();
-        let (exported, ports) = match self.resource(&format!("service/{service}")) {
-            Some(Resource::Service(service)) if service.exported.is_some() => {
-                (service.exported.as_ref(), &*service.ports)
-            }
-            _ => (None, &[][..]),
+        let exported = match self.resource(&format!("service/{service}")) {
+            Some(Resource::Service(service)) => service.exported.as_ref(),
+            _ => None,
+        };
+        // The resource also has the ports that only other clusters export.
+        let ports = match self.compiled.contents.get(&format!("export/{service}")).map(AsRef::as_ref) {
+            Some(Content::Export(export)) => export.ports.as_slice(),
+            _ => &[],
         };
         let ports: BTreeSet<u32> = ports.iter().map(|port| port.port.into()).collect();
         Entry {

@@ -40,17 +40,21 @@ struct Membership {
 }
 
 impl LocalEndpoints {
-    /// Takes over the resources of a compilation.
-    pub(super) fn update(&mut self, resources: &Resources) {
+    /// Takes over the resources of a compilation. Returns true if local endpoints may have changed.
+    pub(super) fn update(&mut self, resources: &Resources) -> bool {
+        let mut has_changed = false;
         let previous = std::mem::replace(&mut self.resources, resources.clone());
         for (key, resource) in resources.changes_since(&previous, Arc::ptr_eq) {
             if let Some(Resource::Endpoints(old)) = previous.get(key).map(AsRef::as_ref) {
+                has_changed |= !old.local.is_empty();
                 self.remove(old);
             }
             if let Some(Resource::Endpoints(new)) = resource.map(AsRef::as_ref) {
+                has_changed |= !new.local.is_empty();
                 self.insert(new);
             }
         }
+        has_changed
     }
 
     /// Returns the services that have local endpoints, in no order.
@@ -69,6 +73,13 @@ impl LocalEndpoints {
         let mut services = self.by_name.get(name)?.iter().filter(|(_, membership)| membership.identity == *identity);
         let named = services.clone().rfind(|(_, membership)| membership.is_named_like_application);
         named.or_else(|| services.next()).map(|(service, _)| service.as_str())
+    }
+
+    /// Returns all services of that endpoint, beginning with [`Self::service_of`].
+    pub(super) fn services_of(&self, name: &str, identity: &SpiffeId) -> impl Iterator<Item = &str> {
+        let first = self.service_of(name, identity);
+        let all = self.by_name.get(name).into_iter().flatten().filter(move |(_, one)| one.identity == *identity);
+        first.into_iter().chain(all.map(|(service, _)| service.as_str()).filter(move |service| Some(*service) != first))
     }
 
     /// Returns the further services of the endpoints of several services, by the service that counts for them

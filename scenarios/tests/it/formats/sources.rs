@@ -65,6 +65,10 @@ fn without_names(name: &str) -> Option<String> {
     if is_temporary || parts.contains(&"logs") || parts.contains(&"dashboard") || parts.get(2) == Some(&"config") {
         return None;
     }
+    // The remembered calls depend on time too, and `control/tests/formats/calls.json` pins them.
+    if parts.last() == Some(&"calls.json") {
+        return None;
+    }
     let short = |(index, part): (usize, &&str)| match part.split_once('.') {
         _ if index == 1 => "*".to_owned(),
         Some((_, rest)) if rest.starts_with("sidecar") => format!("*.{rest}"),

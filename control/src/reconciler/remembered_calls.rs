@@ -1,0 +1,78 @@
+//! Connects the memory of calls to the reports of proxies, to its state file and to the other replicas.
+
+use std::sync::Arc;
+
+use isthmus_runtime::disk::{self, DiskError, StateFile};
+use isthmus_wire::feed::Report;
+
+use super::{Reconciler, unix_ms};
+use crate::{
+    call_memory::{CallMemory, RememberedCalls, SavedCalls, Sender, VERSION},
+    clients::Role,
+};
+
+/// The memory with its file.
+pub(super) struct CallStore {
+    pub(super) memory: CallMemory,
+    file: StateFile,
+}
+
+impl CallStore {
+    /// Loads the calls of the previous run, from the directory of another state file.
+    pub(super) fn open_beside(other: &StateFile) -> Result<Self, DiskError> {
+        let file = StateFile::new(other.path().with_file_name("calls.json"), "the remembered calls");
+        let mut memory = CallMemory::new(unix_ms());
+        if let Some(saved) = disk::load_cache(file.path(), VERSION)? {
+            memory.merge(saved, unix_ms());
+        }
+        Ok(Self { memory, file })
+    }
+
+    pub(super) fn tick(&mut self) {
+        if let Some(saved) = self.memory.tick(unix_ms()) {
+            self.file.stream_in_background(VERSION, saved);
+        }
+    }
+
+    /// Waits until everything is on disk, or could not be written.
+    pub(super) async fn flush(&mut self) {
+        if let Some(saved) = self.memory.take_unsaved() {
+            self.file.stream_in_background(VERSION, saved);
+        }
+        self.file.attempted().await;
+    }
+}
+
+impl Reconciler {
+    /// Returns the calls of the last week. The pointer changes only with the content.
+    pub(crate) fn remembered_calls(&mut self) -> Arc<RememberedCalls> {
+        self.call_store.memory.view()
+    }
+
+    /// Returns the calls with their times and counts.
+    pub(crate) fn saved_calls(&self) -> SavedCalls {
+        self.call_store.memory.to_saved()
+    }
+
+    /// Adds the calls that another replica remembers.
+    pub(crate) fn merge_calls(&mut self, calls: SavedCalls) {
+        self.call_store.memory.merge(calls, unix_ms());
+    }
+
+    /// Takes the calls out of a report.
+    pub(super) fn remember_calls(&mut self, stream: u64, report: &mut Report) {
+        // Only the periodic report, which has the expiry, shows by its missing calls that a proxy is older.
+        if report.calls.is_none() && report.certificate_expires_ms == 0 {
+            return;
+        }
+        let Some(client) = self.clients.by_stream(stream).filter(|client| client.role == Role::Proxy) else { return };
+        let sender = Sender { stream, name: &client.name, identity: &client.identity };
+        let services_of = |name: &str, identity: &_| self.observed.services_of(name, identity);
+        self.call_store.memory.record(sender, report.calls.take(), &services_of, unix_ms());
+    }
+
+    /// Notes the services that have gained the pods of a caller as endpoints.
+    pub(super) fn follow_services_of_callers(&mut self) {
+        self.call_store.memory.follow_services(&|name, identity| self.observed.services_of(name, identity), unix_ms());
+    }
+}
