@@ -27,7 +27,7 @@ class Deployment:
         self.first_number = first_number
         self.outage = outage
         self.trials = trials
-        self.visited_cluster = EAST
+        self.is_home_away = False
         self.servers: list[asyncio.Server] = []
         self.programs: list[asyncio.subprocess.Process] = []
         self.starts = asyncio.Semaphore(PARALLEL_STARTS)
@@ -100,14 +100,22 @@ class Deployment:
         for cluster in self.outage.home:
             words = ["drain", cluster, "--over", "0s"] if self.outage is Outage.DRAIN else ["kill", cluster]
             await self.mesh.isthmus("cluster", *words)
-        self.visited_cluster = STANDBY
+        self.is_home_away = True
+
+    def ingress(self, cluster: str) -> str:
+        return f"127.{self.first_number + self.outage.clusters.index(cluster)}.80.1"
+
+    async def ingress_for(self, host: str) -> str:
+        """Chooses as a load balancer does. A drained ingress keeps the hosts that no other ingress can serve."""
+        has_moved = self.is_home_away and not await transport.is_serving(self.ingress(EAST), host)
+        return self.ingress(STANDBY if has_moved else EAST)
 
     async def succeeds(self, trial: Trial, path: str = USUAL) -> bool:
         """Sends one request along the whole chain."""
         first = trial.chain[0]
         if first.caller != INGRESS:
             return await answer(trial, client_of(trial, first), path)
-        ingress = f"127.{self.first_number + self.outage.clusters.index(self.visited_cluster)}.80.1"
+        ingress = await self.ingress_for(first.host)
         return await transport.visit(ingress, first.host, trial.visitors_roots, request_of(trial, first, path))
 
     async def is_open(self, trial: Trial) -> bool:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from trial import BYSTANDER, HOME_REGION, Outage, Trial
 
-from scenarios.promises.local_mesh import EAST, Failed, Json, Mesh
+from scenarios.promises.local_mesh import EAST, Failed, Json, Mesh, eventually
 
 SCENARIOS = {
     Outage.CLUSTER: f"--down={EAST}",
@@ -24,7 +24,15 @@ class Forecast:
 
 async def simulate(mesh: Mesh, outage: Outage) -> Json:
     """Asks only one cluster, which is neither the home nor the standby."""
-    simulation: Json = json.loads(await mesh.isthmus("failover", "simulate", SCENARIOS[outage], "--at", BYSTANDER, "-o", "json"))
+    simulation: Json = {}
+
+    async def ask() -> None:
+        simulation.update(
+            json.loads(await mesh.isthmus("failover", "simulate", SCENARIOS[outage], "--at", BYSTANDER, "-o", "json"))
+        )
+
+    # On a busy machine the command may time out.
+    await eventually("the forecast", ask)
     return simulation
 
 

@@ -10,6 +10,7 @@ BROKEN = (OSError, EOFError, TimeoutError)
 END_OF_HEAD = b"\r\n\r\n"
 SUCCESS = b"HTTP/1.1 200"
 PROXY_PORT = 15080
+HEALTH_PORT = 15021
 TIMEOUT = 10
 
 
@@ -52,6 +53,10 @@ async def visit(ingress: str, host: str, roots: str, request: Request) -> bool:
         return await exchange(asyncio.open_connection(ingress, 8080), request.head(host))
     context = ssl.create_default_context(cadata=roots)
     return await exchange(asyncio.open_connection(ingress, 8443, ssl=context, server_hostname=host), request.head(host))
+
+
+async def is_serving(ingress: str, host: str) -> bool:
+    return await exchange(asyncio.open_connection(ingress, HEALTH_PORT), Request(f"/healthz/serving?host={host}").head(ingress))
 
 
 async def serve(address: str, port: int, succeeds: Callable[[str], Awaitable[bool]], body: str = "") -> asyncio.Server:

@@ -77,6 +77,13 @@ def read_only_standby(trial: Trial) -> None:
 
 
 @kinds.add
+def used_path_still_blocked(trial: Trial) -> None:
+    call = trial.served(protocol="http")
+    call.request = Request("/v2/orders")
+    trial.change(call.callee.deny(operation(paths=["/v2/*"])))
+
+
+@kinds.add
 def small_limit(trial: Trial) -> None:
     callee = trial.served(protocol="http").callee
     trial.is_rare = False
@@ -91,6 +98,14 @@ def small_limit_for_caller(trial: Trial) -> None:
     trial.is_rare = False
     by_name = call.callee.limit(match={"callers": [f"{call.caller.namespace}/*"]}, **SMALL_LIMIT)
     trial.change(trial.dice.choice([by_name, call.callee.limit(per=["Caller"], **SMALL_LIMIT)]))
+
+
+@kinds.add
+def small_outbound_limit(trial: Trial) -> None:
+    limit = trial.dependency(*IN_MESH, protocol="http").caller.limit(**SMALL_LIMIT)
+    limit.spec["direction"] = "Outbound"
+    trial.is_rare = False
+    trial.change(limit)
 
 
 @kinds.add

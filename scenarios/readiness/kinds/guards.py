@@ -87,6 +87,13 @@ def allow_all_left_from_debugging(trial: Trial) -> None:
 
 
 @kinds.add
+def former_caller_still_allowed(trial: Trial) -> None:
+    call = trial.served(Place.EXPORTED)
+    outdated = call.callee.allow(source(principals=[call.caller.principal(), trial.add_stranger(call).principal()]))
+    trial.differ(call.callee.allow(source(principals=[call.caller.principal()])), outdated)
+
+
+@kinds.add
 def guarding_script_missing(trial: Trial) -> None:
     trial.differ(with_admin_page(trial).script(GUARDING_SCRIPT))
 
