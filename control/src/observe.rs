@@ -17,6 +17,7 @@ mod federation;
 mod gauges;
 pub mod history;
 mod inventory;
+mod matrix;
 mod member_trust;
 mod store;
 mod transfers;
@@ -26,20 +27,22 @@ use std::{sync::Arc, time::Duration};
 use isthmus_dashboard::{
     Dashboard, Error,
     api::{
-        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Prices, Program, Range, Rollout, Scenario,
-        Service, ServiceDetail, ServicePage, Simulation, Trust, overview::Mesh,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Forecast, Graph, Prices, Program, Range,
+        ReadinessReport, Rollout, Scenario, Service, ServiceDetail, ServicePage, Simulation, SimulationPage, Trust,
+        overview::Mesh,
     },
     series::Series,
 };
 use isthmus_runtime::{drain::Drain, wall_clock::unix_ms};
+use prometheus::IntCounterVec;
 use tokio::{
     sync::{Mutex, watch},
     task::{JoinSet, spawn_blocking},
 };
 
 pub use self::authority::Authority;
-use self::{collector::Collector, store::Store};
-use crate::{config::Config, federation::exchange::Exchange, reconciler::Handle};
+use self::{collector::Collector, matrix::MatrixCache, store::Store};
+use crate::{config::Config, federation::exchange::Exchange, readiness, reconciler::Handle};
 
 /// A handle to the dashboard's data. Clones share it.
 ///
@@ -52,6 +55,8 @@ pub struct Observer {
     /// `None` until the state of the previous run is read.
     collector: Arc<Mutex<Option<Collector>>>,
     changes: watch::Sender<u64>,
+    matrix: MatrixCache,
+    pub(crate) rehearsal: readiness::Handle,
 }
 
 impl Observer {
@@ -66,7 +71,15 @@ impl Observer {
         let state_dir = config.common.state_dir.clone();
         let store = Store::new(state_dir.join(store::DIRECTORY));
         let prices = Arc::new(config.dashboard.prices.clone());
-        let observer = Self { reconciler, store, prices, collector: Arc::default(), changes: watch::Sender::new(0) };
+        let observer = Self {
+            reconciler,
+            store,
+            prices,
+            collector: Arc::default(),
+            changes: watch::Sender::new(0),
+            matrix: MatrixCache::default(),
+            rehearsal: readiness::Handle::new(),
+        };
         let (this, cluster, drain) = (observer.clone(), config.common.cluster.clone(), drain.clone());
         tasks.spawn(async move {
             if let Some(history) = history
@@ -78,11 +91,32 @@ impl Observer {
             let dashboard = Dashboard::new(cluster.clone(), saved, totals, unix_ms());
             let (reports, member) = watch::channel(member_trust::unreported());
             let follow_member = member_trust::follow(authority.ca.clone(), exchange.clone(), reports);
-            *this.collector.lock().await =
-                Some(Collector::new(cluster, dashboard, exchange, authority, member, &state_dir));
+            *this.collector.lock().await = Some(Collector::new(
+                cluster,
+                dashboard,
+                exchange,
+                authority,
+                member,
+                this.rehearsal.clone(),
+                &state_dir,
+            ));
             drain.unless_draining(async { tokio::join!(this.refresh_every_second(), follow_member) }).await;
         });
         observer
+    }
+
+    /// Rehearses failovers until the drain.
+    pub(crate) async fn rehearse(self, exchange: Exchange, requests: IntCounterVec, drain: Drain) {
+        let mut changes = self.changes();
+        let file = self.store.needs_file();
+        let task = readiness::Task { handle: self.rehearsal, reconciler: self.reconciler, exchange, file, requests };
+        let rehearse = async {
+            // Before the first refresh, the stored needs may still be on their way from another replica.
+            if changes.changed().await.is_ok() {
+                task.run().await;
+            }
+        };
+        drain.unless_draining(rehearse).await;
     }
 
     /// It follows the wall clock, so that windows end in all clusters at once.
@@ -102,6 +136,10 @@ impl Observer {
         let work = tokio::spawn(async move {
             guard.as_ref()?;
             let observation = reconciler.observe().await?;
+            guard.as_mut()?.set_offline(reconciler.call(|reconciler| reconciler.offline_machines()).await?);
+            let published = guard.as_ref()?.dashboard().map(Dashboard::public_hosts).unwrap_or_default();
+            let hosts = reconciler.call(|reconciler| reconciler.exchange_public_hosts(published)).await?;
+            guard.as_mut()?.new_public_hosts = hosts;
             spawn_blocking(move || guard.as_mut().map(|collector| collector.update(observation, &store))).await.ok()
         });
         let _ = work.await;
@@ -177,9 +215,29 @@ impl Observer {
         self.answer(move |dashboard| dashboard.events(since_ms)).await
     }
 
-    /// Answers `GET simulate`.
+    /// Predicts where requests would go.
     pub async fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
         self.answer(|dashboard| dashboard.simulate(scenario)).await?
+    }
+
+    /// Answers `GET simulate`.
+    pub(crate) async fn simulation_page(&self, scenario: Scenario) -> Result<SimulationPage, Error> {
+        self.answer(|dashboard| dashboard.simulation_page(scenario)).await?
+    }
+
+    /// Answers `GET forecast`.
+    pub(crate) async fn forecast(&self, scenario: Scenario) -> Result<Forecast, Error> {
+        self.answer(move |dashboard| dashboard.forecast(&scenario)).await?
+    }
+
+    /// Returns what the requests would meet in one scenario.
+    pub(crate) async fn readiness_of(&self, scenario: Scenario) -> Result<ReadinessReport, Error> {
+        self.answer(move |dashboard| dashboard.readiness_of(&scenario)).await?
+    }
+
+    /// Answers `GET readiness`.
+    pub(crate) async fn readiness_json(&self) -> Result<String, Error> {
+        self.matrix.json(self.answer(Dashboard::snapshot)).await
     }
 
     /// Answers `GET failover`.

@@ -42,7 +42,9 @@ pub(super) fn routes(observer: Observer) -> Router {
         .route("/graph", get(async |mesh: Mesh| json(mesh.graph().await)))
         .route("/traffic", get(async |mesh: Mesh, query: Parsed<CostQuery>| json(mesh.costs(query?.0).await)))
         .route("/events", get(async |mesh: Mesh, query: Parsed<Events>| json(mesh.events(query?.since_ms).await)))
-        .route("/simulate", get(async |mesh: Mesh, query: Parsed<Scenario>| json(mesh.simulate(query?.0).await)))
+        .route("/simulate", get(async |mesh: Mesh, query: Parsed<Scenario>| json(mesh.simulation_page(query?.0).await)))
+        .route("/forecast", get(async |mesh: Mesh, query: Parsed<Scenario>| json(mesh.forecast(query?.0).await)))
+        .route("/readiness", get(readiness))
         .route("/failover", get(async |mesh: Mesh| json(mesh.failover().await)))
         .route("/rollouts", get(async |mesh: Mesh| json(mesh.rollouts().await)))
         .route("/trust", get(async |mesh: Mesh| json(mesh.trust().await)))
@@ -53,6 +55,10 @@ pub(super) fn routes(observer: Observer) -> Router {
 
 async fn services(mesh: Mesh) -> Result<impl IntoResponse, Refusal> {
     Ok(([("content-type", "application/json")], mesh.services_json().await?))
+}
+
+async fn readiness(mesh: Mesh) -> Result<impl IntoResponse, Refusal> {
+    Ok(([("content-type", "application/json")], mesh.readiness_json().await?))
 }
 
 fn json<T>(answer: Result<T, Error>) -> Result<Json<T>, Refusal> {

@@ -1,14 +1,17 @@
 //! The work of each second: renews and publishes the local summary, takes those of other clusters, and updates the
 //! dashboard.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
-    summary::{self, Ledger, ReportedProblem, SharedSummary, Status, Summary},
+    summary::{self, Annexes, Ledger, Part, ReportedProblem, SharedSummary, Status, Summary},
 };
-use isthmus_mesh::name::ClusterName;
+use isthmus_mesh::{name::ClusterName, public_host::PublicHosts};
 use isthmus_runtime::wall_clock::unix_ms;
 use tokio::sync::watch;
 
@@ -24,6 +27,7 @@ use super::{
 use crate::{
     api::Event,
     federation::exchange::Exchange,
+    readiness,
     reconciler::Observation,
     trust::{ClusterTrust, MeshTrust, Process},
 };
@@ -37,11 +41,15 @@ pub(super) struct Collector {
     exchange: Exchange,
     authority: Authority,
     member: watch::Receiver<Process>,
+    rehearsal: readiness::Handle,
     config: ConfigTracker,
     inventory: InventoryTracker,
     clocks: Clocks,
     ledger: Ledger,
     summary: Summary,
+    annexes: Annexes,
+    /// The hosts of the local ingresses, if they have changed since the last update.
+    pub(super) new_public_hosts: Option<PublicHosts>,
     shared: SharedSummary,
     /// The version of the last summary of each other cluster, and whether it was valid.
     received: BTreeMap<ClusterName, (u64, bool)>,
@@ -54,6 +62,7 @@ impl Collector {
         exchange: Exchange,
         authority: Authority,
         member: watch::Receiver<Process>,
+        rehearsal: readiness::Handle,
         state_dir: &Path,
     ) -> Self {
         let (config, summary, received) = Default::default();
@@ -64,11 +73,14 @@ impl Collector {
             exchange,
             authority,
             member,
+            rehearsal,
             config,
             inventory: InventoryTracker::new(state_dir),
             clocks: Clocks::default(),
             ledger: Ledger::default(),
             summary,
+            annexes: Annexes::default(),
+            new_public_hosts: None,
             shared: SharedSummary::default(),
             received,
         }
@@ -77,6 +89,10 @@ impl Collector {
     /// Returns `None` before the first update.
     pub(super) fn dashboard(&self) -> Option<&Dashboard> {
         self.is_ready.then_some(&self.dashboard)
+    }
+
+    pub(super) fn set_offline(&mut self, machines: BTreeSet<ClusterName>) {
+        self.dashboard.set_offline(machines);
     }
 
     pub(super) fn update(&mut self, observation: Observation, store: &Store) {
@@ -104,7 +120,15 @@ impl Collector {
             is_news |= self.summary.catalog.set(catalog);
             is_news |= self.summary.config.set(self.config.describe(sources, &compiled.diagnostics, now_ms));
         }
-        is_news |= self.inventory.update();
+        is_news |= self.annexes.inventory.set(self.inventory.current());
+        let rehearsal = self.rehearsal.summary();
+        is_news |= !rehearsal.is_same(&self.annexes.rehearsal) && *rehearsal != *self.annexes.rehearsal;
+        self.annexes.rehearsal = rehearsal;
+        if let Some(hosts) = self.new_public_hosts.take() {
+            // An empty list is encoded too, because only a cluster of an older release sends nothing.
+            self.annexes.public_hosts = Part::new(hosts);
+            is_news = true;
+        }
         processes.push(self.member.borrow().clone());
         let trust = self.authority.describe(window.as_ref(), &trusted_roots, &processes, &self.summary.trust, now_ms);
         is_news |= has_trust_changed(&self.summary.trust, &trust);
@@ -118,8 +142,9 @@ impl Collector {
             self.publish();
         }
         self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);
-        self.dashboard.set_inventory(&self.cluster, self.inventory.current.clone());
+        self.dashboard.set_annexes(&self.cluster, self.annexes.clone());
         self.receive(&membership.members);
+        self.rehearsal.synchronize(&mut self.dashboard);
         let details = self.exchange.member().borrow().clone();
         // A member without a mesh has problems at most.
         let details = details.filter(|details| details.status.is_some());
@@ -132,7 +157,7 @@ impl Collector {
     }
 
     fn publish(&mut self) {
-        let bytes = self.shared.update(&self.summary).encode_with(&self.inventory.current);
+        let bytes = self.shared.update_with(&self.summary, &self.annexes).encode_with(&self.annexes);
         if let Err(error) = self.exchange.publish(bytes.into()) {
             tracing::warn!(%error, "other clusters do not get the summary of this one");
         }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use isthmus_config::compile::Resources;
-use isthmus_dashboard::summary::{Catalog, Inventory, Part};
+use isthmus_dashboard::summary::{Catalog, Inventory};
 use isthmus_mesh::model::Resource;
 
 /// The file that `localmesh::program_report` writes.
@@ -21,13 +21,12 @@ pub(super) struct InventoryTracker {
     /// What the file had when it was last valid.
     reported: Inventory,
     ports: BTreeMap<String, Vec<u16>>,
-    pub(super) current: Part<Inventory>,
 }
 
 impl InventoryTracker {
     pub(super) fn new(state_dir: &Path) -> Self {
         let file = state_dir.join(FILE);
-        Self { file, reported: Inventory::default(), ports: BTreeMap::new(), current: Part::default() }
+        Self { file, reported: Inventory::default(), ports: BTreeMap::new() }
     }
 
     /// Takes the ports of the services that are neither exported nor imported. The catalog has those of the others.
@@ -43,15 +42,15 @@ impl InventoryTracker {
         self.ports = ports.take(Inventory::MAX_ENTRIES).collect();
     }
 
-    /// Reads the programs again. Returns true if the inventory has changed.
-    pub(super) fn update(&mut self) -> bool {
+    /// Reads the programs again, and returns the inventory.
+    pub(super) fn current(&mut self) -> Inventory {
         // There is no file on Kubernetes, and a file that is being written is whole at the next look.
         if let Some(reported) = self.read() {
             self.reported = reported;
         }
         let mut inventory = self.reported.clone();
         inventory.ports.clone_from(&self.ports);
-        self.current.set(inventory.limited())
+        inventory.limited()
     }
 
     fn read(&self) -> Option<Inventory> {

@@ -1,7 +1,8 @@
 //! `cargo bench -p isthmus-dashboard --bench large_mesh [-- DIRECTORY]`: what the dashboard costs one control plane in a
 //! mesh of 20 clusters with 300 services each. With a directory, it writes the answers there as JSON.
 //!
-//! Goals: each answer within 1 s, and the steady work within 1 % of a core. Signatures and the network are not included.
+//! Goals: each answer but the matrix of readiness within 1 s, and the steady work within 1 % of a core. Signatures and the
+//! network are not included.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a measurement reports failures by panics")]
 
@@ -94,12 +95,14 @@ fn answers(sample: &Sample, records: &[Record]) -> Duration {
         measure("service-week", || service(Range::Week)),
         measure("graph", || dashboard.graph()),
         measure("events", || dashboard.events(0)),
-        measure("simulate", || dashboard.simulate(scenario).unwrap()),
+        measure("simulate", || dashboard.simulation_page(scenario).unwrap()),
         measure("failover", || dashboard.failover()),
         measure("trust", || dashboard.trust()),
         measure("federation", || dashboard.federation().unwrap()),
         measure("config", || dashboard.config()),
     ];
+    // Control computes the matrix beside its other work, and keeps it for a while.
+    measure("readiness", || dashboard.snapshot().readiness());
     times.into_iter().max().unwrap()
 }
 

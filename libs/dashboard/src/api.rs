@@ -14,6 +14,7 @@ mod mesh;
 mod operations;
 pub mod overview;
 mod programs;
+mod readiness;
 mod rollouts;
 mod services;
 mod session;
@@ -24,7 +25,7 @@ use schemars::JsonSchema;
 
 pub use self::{
     config::*, costs::*, events::*, failover::*, federation::*, frozen::*, link_finding::*, mesh::*, operations::*,
-    programs::*, rollouts::*, services::*, session::*, trace::*, trust::*,
+    programs::*, readiness::*, rollouts::*, services::*, session::*, trace::*, trust::*,
 };
 
 /// The body of each route.
@@ -38,7 +39,8 @@ struct Api {
     graph: Graph,
     traffic: Costs,
     events: Vec<Event>,
-    simulate: Simulation,
+    simulate: SimulationPage,
+    readiness: Readiness,
     failover: Failover,
     rollouts: Vec<Rollout>,
     trust: Trust,

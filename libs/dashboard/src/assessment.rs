@@ -59,7 +59,7 @@ pub(crate) struct Assessment {
 
 impl Assessment {
     pub(crate) fn new(state: &State) -> Self {
-        let peers = || state.names().filter_map(|name| state.peer(name)).filter(|peer| !peer.is_offline());
+        let peers = || state.names().filter(|name| !state.is_offline(name)).filter_map(|name| state.peer(name));
         let is_isolated = peers().count() > 1 && peers().all(Peer::has_no_path);
         let clusters: BTreeMap<_, _> =
             state.names().map(|name| (name.clone(), verdict(state, name, is_isolated))).collect();

@@ -2,6 +2,8 @@
 
 mod answers;
 mod baseline;
+mod predecessors;
+mod rehearsals;
 
 use std::{
     cell::OnceCell,
@@ -23,7 +25,7 @@ use crate::{
     rates::Rates,
     series::{self, Record, Recorder, Series},
     state::{Membership, Received, State},
-    summary::{CatalogReader, Entry, InvalidSummary, Inventory, Part, RouteState, Summary},
+    summary::{Annexes, CatalogReader, Entry, InvalidSummary, RouteState, Summary},
     views::clusters::west_to_east,
 };
 
@@ -44,6 +46,7 @@ pub struct Dashboard {
     edits: Vec<authors::Edit>,
     recorder: Recorder,
     baseline: Baseline,
+    predecessors: predecessors::Schedule,
     /// The last hour of the mesh.
     totals: Series,
     /// The last step that was recorded.
@@ -58,8 +61,18 @@ impl Dashboard {
     pub fn new(local: ClusterName, (journal, budgets): (Journal, Budgets), totals: Series, now_ms: u64) -> Self {
         let (membership, received, rates, assessment, recorder, baseline, services) = Default::default();
         let declines = vec![];
-        let state =
-            State { local, now_ms, started_ms: now_ms, membership, received, rates, before: None, budgets, declines };
+        let state = State {
+            local,
+            now_ms,
+            started_ms: now_ms,
+            membership,
+            offline: BTreeSet::new(),
+            received,
+            rates,
+            before: None,
+            budgets,
+            declines,
+        };
         let (rollouts, edits, step) = (Rollouts::default(), vec![], series::last_step(now_ms));
         Self {
             state,
@@ -72,6 +85,7 @@ impl Dashboard {
             edits,
             recorder,
             baseline,
+            predecessors: predecessors::Schedule::default(),
             totals,
             step,
             services,
@@ -84,21 +98,21 @@ impl Dashboard {
     /// Fails if it is invalid. The last one stays, and ages.
     pub fn receive(&mut self, cluster: &ClusterName, bytes: &[u8], at_ms: u64) -> Result<(), InvalidSummary> {
         let Some(received) = self.state.received.get_mut(cluster) else {
-            let inventory = Part::<Inventory>::default().next_in(bytes)?;
+            let annexes = Annexes::default().next_in(bytes)?;
             self.set_summary(cluster, Summary::default().decode_next(bytes)?, at_ms);
-            self.set_inventory(cluster, inventory);
+            self.set_annexes(cluster, annexes);
             return Ok(());
         };
         let traffic = received.summary.traffic.clone();
         let services = received.summary.catalog.entries.len();
-        let inventory = received.inventory.next_in(bytes)?;
+        let annexes = received.annexes.next_in(bytes)?;
         let replaced = received.summary.advance(bytes, &mut received.reader)?;
-        received.inventory = inventory;
         received.at_ms = at_ms;
         self.news.traffic |= !traffic.is_same(&received.summary.traffic);
         if let Some(replaced) = replaced {
             self.follow_catalog(cluster, &replaced, services);
         }
+        self.set_annexes(cluster, annexes);
         Ok(())
     }
 
@@ -114,11 +128,18 @@ impl Dashboard {
         }
     }
 
-    /// Takes the inventory of a cluster whose summary is known.
-    pub fn set_inventory(&mut self, cluster: &ClusterName, inventory: Part<Inventory>) {
-        if let Some(received) = self.state.received.get_mut(cluster) {
-            received.inventory = inventory;
+    /// Takes the annexes of a cluster whose summary is known.
+    pub fn set_annexes(&mut self, cluster: &ClusterName, annexes: Annexes) {
+        let Some(received) = self.state.received.get_mut(cluster) else { return };
+        if received.annexes.rehearsal.findings_digest != annexes.rehearsal.findings_digest {
+            received.all_findings = None;
         }
+        received.annexes = annexes;
+    }
+
+    /// Takes the machines that are off or asleep, and that no cluster depends on.
+    pub fn set_offline(&mut self, machines: BTreeSet<ClusterName>) {
+        self.state.offline = machines;
     }
 
     /// Notes what is new in the catalog of a cluster. The last catalog had `count` entries, and all but the `replaced`
@@ -131,6 +152,7 @@ impl Dashboard {
         let old: BTreeMap<&str, &Entry> = replaced.iter().map(|entry| (entry.service.as_str(), entry)).collect();
         let keeps_ports = |new: &&Entry| old.get(new.service.as_str()).is_some_and(|old| old.ports == new.ports);
         self.news.exports |= entries.len() != count || entries.iter().filter(keeps_ports).count() != replaced.len();
+        self.predecessors.have_routes_changed = true;
         self.rollouts.compare(cluster, &old, summary, *at_ms, &mut self.journal);
         self.services.take();
     }

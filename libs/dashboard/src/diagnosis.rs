@@ -18,6 +18,9 @@
 //! | `policies` | rejected policies that protect something |
 //! | `programs` | programs that keep crashing, and failed jobs |
 //! | `services` | unhealthy endpoints, and exports that disagree |
+//! | `public_hosts` | public certificates that are invalid, or expire |
+//! | `standbys` | standbys that would fail, or lack a guard |
+//! | `unprotected` | requests that have moved to a cluster without a guard |
 
 mod advice;
 mod applications;
@@ -30,11 +33,14 @@ mod latency;
 mod links;
 mod policies;
 pub(crate) mod programs;
+mod public_hosts;
 mod reported;
 mod requests;
 mod services;
+mod standbys;
 mod symptom;
 mod transit;
+mod unprotected;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +49,7 @@ use self::{
     fault::Fault,
     latency::UsualLatencies,
     requests::Requests,
+    standbys::Standbys,
     symptom::{Subject, Symptom},
 };
 use crate::{
@@ -90,6 +97,8 @@ pub(crate) struct Diagnosis {
     usual_latencies: UsualLatencies,
     of_requests: Vec<Symptom>,
     of_exports: Vec<Symptom>,
+    of_guards: Vec<Symptom>,
+    standbys: Standbys,
 }
 
 impl Diagnosis {
@@ -99,6 +108,10 @@ impl Diagnosis {
         }
         if news.exports {
             self.of_exports = services::differing_ports(state);
+        }
+        if news.step {
+            self.of_guards = unprotected::symptoms(state);
+            self.standbys.update(state);
         }
         let mut symptoms = clusters::symptoms(state, assessment);
         // The first symptom of a subject gives the text, and the member knows more about its sessions than control.
@@ -112,9 +125,18 @@ impl Diagnosis {
         symptoms.extend(self.of_requests.iter().chain(&self.of_exports).cloned());
         symptoms.extend(policies::symptoms(state));
         symptoms.extend(incidents::symptoms(state));
+        symptoms.extend(public_hosts::symptoms(state));
+        // What is open now needs no forecast.
+        let open =
+            self.of_guards.iter().map(|one| Subject { kind: ProblemKind::StandbyUnprotected, ..one.subject.clone() });
+        let open: BTreeSet<_> = open.collect();
+        let forecasts = self.standbys.symptoms().filter(|one| !open.contains(&one.subject));
+        symptoms.extend(self.of_guards.iter().chain(forecasts).cloned());
         self.problems = without_explained_failures(self.lasting(symptoms, state.now_ms));
-        // A notice must not take the place of a warning.
-        self.problems.sort_by_key(|problem| (!problem.kind.breaks_promise(), problem.level < Level::Warning));
+        // A notice must not take the place of a warning, nor a forecast that of an incident.
+        self.problems.sort_by_key(|problem| {
+            (!problem.kind.breaks_promise(), problem.kind.is_forecast(), problem.level < Level::Warning)
+        });
         // Every mesh of two clusters has a single voter. People need to read that only once the voter is missing.
         let has_quorum = self.problems.iter().all(|problem| problem.kind != ProblemKind::NoQuorum);
         let is_latent = |problem: &mut Problem| has_quorum && problem.kind == ProblemKind::SingleVoter;
@@ -168,9 +190,11 @@ impl Diagnosis {
 
 /// Drops the bare statement that requests fail where another warning about their service says why.
 fn without_explained_failures(mut problems: Vec<Problem>) -> Vec<Problem> {
-    use ProblemKind::{ConnectionsReset, PortsDiffer, RequestsFail};
+    use ProblemKind::{ConnectionsReset, PortsDiffer, RequestsFail, Unprotected};
     let explains = |problem: &&Problem| {
-        problem.level >= Level::Warning && !matches!(problem.kind, RequestsFail | ConnectionsReset | PortsDiffer)
+        problem.level >= Level::Warning
+            && !problem.kind.is_forecast()
+            && !matches!(problem.kind, RequestsFail | ConnectionsReset | PortsDiffer | Unprotected)
     };
     let explained: BTreeSet<_> = problems.iter().filter(explains).map(|problem| problem.service.clone()).collect();
     problems.retain(|problem| problem.kind != RequestsFail || !explained.contains(&problem.service));

@@ -14,6 +14,8 @@
 //! | `state`, `rates` | what is known of each cluster; the sum of their requests |
 //! | `declines` | the services whose pods decline requests, over the last windows |
 //! | `assessment` | what is wrong, from what all observers see |
+//! | [`ingress`] | which clusters would take the visitors of a host |
+//! | `simulation` | where requests would go without some clusters, and what they would meet there |
 //! | `diagnosis` | why it is wrong |
 //! | [`series`] | the format of past values |
 //! | `budgets` | the burn rates of objectives |
@@ -31,9 +33,11 @@ mod declines;
 mod diagnosis;
 mod error;
 mod events;
+pub mod ingress;
 mod journal;
 mod rates;
 pub mod series;
+mod simulation;
 mod state;
 pub mod summary;
 mod views;
@@ -46,6 +50,7 @@ pub use self::{
     error::Error,
     journal::Journal,
     state::{Member, Membership, RunningOperation},
+    views::readiness::Snapshot,
     words::{clip, shares},
 };
 

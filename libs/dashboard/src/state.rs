@@ -1,9 +1,17 @@
 //! What a control plane knows of the mesh: the members, the last summary of each, and the sum of their requests.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use isthmus_mesh::{
-    failover_policy::PublishedPolicy, name::ClusterName, rollout::ServiceReport, statement::operation::Operation,
+    failover_policy::PublishedPolicy,
+    name::ClusterName,
+    readiness,
+    rollout::ServiceReport,
+    statement::operation::{Action, Operation},
 };
 
 use crate::{
@@ -11,7 +19,7 @@ use crate::{
     budgets::Budgets,
     decline_finding::Finding,
     rates::Rates,
-    summary::{Catalog, CatalogReader, Entry, Incident, Inventory, Part, Peer, Place, Summary},
+    summary::{Annexes, Catalog, CatalogReader, Entry, Incident, Inventory, Peer, Place, Rehearsal, Summary},
 };
 
 /// A cluster does not report once its summary is this old. One is sent at least every 5 s.
@@ -69,7 +77,9 @@ pub struct RunningOperation {
 #[derive(Debug, Default)]
 pub(crate) struct Received {
     pub(crate) summary: Summary,
-    pub(crate) inventory: Part<Inventory>,
+    pub(crate) annexes: Annexes,
+    /// The whole list of findings, if the summary has only the worst and control has fetched them all.
+    pub(crate) all_findings: Option<Arc<[readiness::Finding]>>,
     pub(crate) at_ms: u64,
     pub(crate) reader: CatalogReader,
     /// The positions of the entries in the catalog whose routes are not normal.
@@ -82,6 +92,8 @@ pub(crate) struct State {
     pub(crate) now_ms: u64,
     pub(crate) started_ms: u64,
     pub(crate) membership: Membership,
+    /// The machines that are off or asleep, and that no cluster depends on.
+    pub(crate) offline: BTreeSet<ClusterName>,
     /// The last summary of each cluster, however old.
     pub(crate) received: BTreeMap<ClusterName, Received>,
     pub(crate) rates: Arc<Rates>,
@@ -108,6 +120,10 @@ impl<'a> Route<'a> {
         self.places().find(|(name, _)| *name == cluster.as_str()).map(|(_, place)| place)
     }
 
+    pub(crate) fn has_limit(self) -> bool {
+        self.entry.places.iter().any(|place| place.limit.is_some())
+    }
+
     /// Returns the clusters after the places, each with the index of its tier.
     pub(crate) fn reserves(self) -> impl Iterator<Item = (&'a str, u32)> {
         let first = self.entry.places.last().map_or(0, |place| place.tier.saturating_add(1));
@@ -127,6 +143,28 @@ impl<'a> Route<'a> {
 }
 
 impl State {
+    /// Copies what a simulation reads.
+    pub(crate) fn for_simulation(&self) -> Self {
+        let copy = |received: &Received| Received {
+            summary: received.summary.clone(),
+            annexes: received.annexes.clone(),
+            all_findings: received.all_findings.clone(),
+            at_ms: received.at_ms,
+            ..Received::default()
+        };
+        Self {
+            local: self.local.clone(),
+            membership: self.membership.clone(),
+            offline: self.offline.clone(),
+            received: self.received.iter().map(|(name, received)| (name.clone(), copy(received))).collect(),
+            rates: Arc::clone(&self.rates),
+            before: None,
+            budgets: Budgets::default(),
+            declines: vec![],
+            ..*self
+        }
+    }
+
     pub(crate) fn names(&self) -> impl Iterator<Item = &ClusterName> {
         self.membership.members.iter().map(|member| &member.name)
     }
@@ -140,25 +178,61 @@ impl State {
         self.last_summary(&self.local)?.status.peers.get(cluster)
     }
 
-    pub(crate) fn is_offline(&self, cluster: &ClusterName) -> bool {
-        self.peer(cluster).is_some_and(Peer::is_offline)
+    pub(crate) fn is_down(&self, cluster: &ClusterName) -> bool {
+        self.peer(cluster).is_some_and(|peer| peer.health == Health::Down)
     }
 
-    /// Returns the machines that are off or asleep, and that no cluster depends on.
+    pub(crate) fn is_offline(&self, cluster: &ClusterName) -> bool {
+        self.offline.contains(cluster)
+    }
+
     pub(crate) fn offline(&self) -> Vec<&str> {
         self.names().filter(|name| self.is_offline(name)).map(ClusterName::as_str).collect()
     }
 
     /// Returns the last inventory of each cluster.
     pub(crate) fn inventories(&self) -> impl Iterator<Item = (&ClusterName, &Inventory)> {
-        self.names().filter_map(|name| Some((name, &*self.received.get(name)?.inventory)))
+        self.names().filter_map(|name| Some((name, &*self.received.get(name)?.annexes.inventory)))
     }
 
     /// Returns the summary of a cluster that reports.
     pub(crate) fn current(&self, cluster: &ClusterName) -> Option<&Summary> {
         let received = self.received.get(cluster)?;
-        let is_gone = self.peer(cluster).is_some_and(|peer| peer.health == Health::Down || peer.is_offline());
+        let is_gone = self.is_down(cluster) || self.is_offline(cluster);
         (!is_gone && self.now_ms.abs_diff(received.at_ms) < MAX_AGE_MS).then_some(&received.summary)
+    }
+
+    /// Returns the annexes of a cluster that reports.
+    pub(crate) fn annexes(&self, cluster: &ClusterName) -> Option<&Annexes> {
+        self.current(cluster)?;
+        Some(&self.received.get(cluster)?.annexes)
+    }
+
+    /// Returns `None` for a cluster that does not report, or does not rehearse.
+    pub(crate) fn rehearsal(&self, cluster: &ClusterName) -> Option<&Rehearsal> {
+        Some(&*self.annexes(cluster)?.rehearsal).filter(|rehearsal| rehearsal.revision.is_some())
+    }
+
+    /// Returns the findings of all rehearsals, each with the cluster that reports it.
+    pub(crate) fn findings(&self) -> impl Iterator<Item = (&ClusterName, &readiness::Finding)> {
+        let received = self.reporting().filter_map(|(name, _)| self.received.get_key_value(name));
+        received.flat_map(|(name, received)| {
+            let findings = received.all_findings.as_deref().unwrap_or(&received.annexes.rehearsal.findings);
+            // A cluster speaks only about its own pods and its own callers.
+            let is_own = move |one: &&readiness::Finding| {
+                one.cluster == *name || one.condition.callers_in.as_ref() == Some(name)
+            };
+            findings.iter().filter(is_own).map(move |finding| (name, finding))
+        })
+    }
+
+    /// Returns the number of a cluster's findings that are not known here.
+    pub(crate) fn missing_findings(&self, cluster: &ClusterName) -> usize {
+        let Some(Received { annexes, all_findings, .. }) = self.received.get(cluster) else { return 0 };
+        let listed = annexes.rehearsal.findings.len();
+        listed
+            .saturating_add(annexes.rehearsal.omitted)
+            .saturating_sub(all_findings.as_ref().map_or(listed, |all| all.len()))
     }
 
     pub(crate) fn reporting(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
@@ -172,11 +246,29 @@ impl State {
 
     /// Returns true if a policy lets one cluster at a time serve the service of a route. It need not decide the tiers.
     pub(crate) fn is_single_active(&self, route: &Route<'_>) -> bool {
+        self.single_active().any(|(service, _)| service == route.entry.service)
+    }
+
+    /// Returns the services that one cluster at a time may serve, each with its first active cluster.
+    pub(crate) fn single_active(&self) -> impl Iterator<Item = (String, &ClusterName)> {
         let policies = self.membership.members.iter().flat_map(|member| &member.policies);
-        let mut services = policies
-            .filter(|policy| policy.spec.single_active.is_some())
-            .flat_map(|policy| policy.spec.services.named_services(&policy.namespace).unwrap_or_default());
-        services.any(|service| service.to_string() == route.entry.service)
+        let services = policies.filter_map(|policy| {
+            let first = &policy.spec.single_active.as_ref()?.initial_cluster;
+            let services = policy.spec.services.named_services(&policy.namespace)?;
+            Some(services.into_iter().map(move |service| (service.to_string(), first)))
+        });
+        services.flatten()
+    }
+
+    /// Returns what the operations in force do.
+    pub(crate) fn actions(&self) -> impl Iterator<Item = &Action> {
+        self.membership.operations.iter().filter(|one| one.aborted.is_none()).map(|one| &one.operation.action)
+    }
+
+    /// Returns true during a drain or a drill of a whole cluster.
+    pub(crate) fn is_drained(&self, name: &ClusterName) -> bool {
+        self.actions()
+            .any(|one| matches!(one, Action::Drain { cluster, .. } | Action::Drill { cluster } if cluster == name))
     }
 
     /// Returns the last summaries, also those of clusters that have stopped reporting.

@@ -4,14 +4,18 @@
 //! changed, and a receiver decodes it only when its bytes differ. Each has a limit, to which the sender cuts it.
 
 mod acceptance;
+mod annexes;
 mod catalog;
 mod catalog_reader;
 mod connections;
 mod declines;
+mod dependencies;
 mod encoded_catalog;
 mod incident;
 mod inventory;
 mod part;
+mod public_hosts;
+mod rehearsal;
 mod reported;
 mod review;
 mod shared;
@@ -22,11 +26,14 @@ mod transfers;
 use prost::Message;
 
 pub use self::{
+    annexes::Annexes,
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     connections::OpenConnections,
     declines::Declines,
+    dependencies::Dependencies,
     inventory::Inventory,
     part::{Content, InvalidSummary, OTHER, Part},
+    rehearsal::Rehearsal,
     reported::ReportedProblem,
     review::Review,
     shared::SharedSummary,
@@ -65,7 +72,7 @@ pub struct Summary {
     pub transfers: Part<Transfers>,
 }
 
-/// The encoded parts. The [`Inventory`] has the tag 3, and later releases may add more.
+/// The encoded parts. The [`Annexes`] have the further tags.
 #[derive(Message)]
 struct Envelope {
     #[prost(bytes, repeated, tag = "1")]
@@ -88,14 +95,11 @@ impl Summary {
         bytes
     }
 
-    /// Encodes it with an inventory, which is left out if all other parts are near their limits.
+    /// Encodes it with its annexes, which are cut if the other parts are near their limits.
     #[must_use]
-    pub fn encode_with(&self, inventory: &Part<Inventory>) -> Vec<u8> {
+    pub fn encode_with(&self, annexes: &Annexes) -> Vec<u8> {
         let mut bytes = self.encode();
-        let annex = inventory.annex();
-        if bytes.len() + annex.len() <= MAX_SIZE {
-            bytes.extend(annex);
-        }
+        bytes.extend(annexes.encode(MAX_SIZE.saturating_sub(bytes.len())));
         bytes
     }
 

@@ -115,9 +115,9 @@ pub struct Policy {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// Clusters that fail with their clients, with commas between them.
+    /// Clusters that fail with their clients, with commas between them. `region:NAME` stands for those of a region.
     pub down: Option<String>,
-    /// Clusters that get no requests, with commas between them.
+    /// Clusters that get no requests, in the same form.
     pub drained: Option<String>,
     /// The cluster to which `service` is pinned.
     pub pinned: Option<String>,

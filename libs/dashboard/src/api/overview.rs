@@ -158,8 +158,12 @@ pub enum ProblemKind {
     StandbyOpen,
     /// Requests or connections keep going to a cluster that the constraints of their service rule out.
     ResidencyBroken,
+    /// Requests have moved to a cluster that lacks a guard of their service.
+    Unprotected,
     /// A policy that protects something is invalid, so it does not apply as written.
     PolicyRejected,
+    /// A certificate of an ingress is missing, is not valid now, or does not cover its host.
+    PublicCertificateInvalid,
     /// A program keeps crashing, or a job has failed.
     ProgramFailing,
     /// An application has stopped answering, or its answers come after their callers have given up.
@@ -190,10 +194,16 @@ pub enum ProblemKind {
     GatewayBusy,
     /// The certificate authority of a cluster expires within 30 days.
     AuthorityExpiring,
+    /// A certificate of an ingress is in the last sixth of its life.
+    PublicCertificateExpiring,
     /// One of several clusters has the only vote.
     SingleVoter,
     /// A gateway waits to stop until another cluster reaches its successor.
     GatewayLeaving,
+    /// After a failover, a standby would fail requests that succeed today.
+    StandbyFails,
+    /// After a failover, a standby would admit requests that are refused today.
+    StandbyUnprotected,
     /// A kind of a later release.
     #[default]
     #[serde(other)]
@@ -206,6 +216,12 @@ impl ProblemKind {
     #[must_use]
     pub fn breaks_promise(self) -> bool {
         matches!(self, Self::TwoPrimaries | Self::StandbyOpen | Self::ResidencyBroken)
+    }
+
+    /// Returns true if it says what would happen after a failover. No request is harmed yet, so it is shown last.
+    #[must_use]
+    pub fn is_forecast(self) -> bool {
+        matches!(self, Self::StandbyFails | Self::StandbyUnprotected)
     }
 
     /// Returns true if it is about a link that still carries requests.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::Dashboard;
 use crate::{
     api::{
-        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Graph, Objective, Prices, Program, Rollout,
-        Scenario, Service, ServiceDetail, ServicePage, Simulation, Totals, Trust,
+        ConfigObject, CostQuery, Costs, Event, Failover, Federation, Forecast, Graph, Objective, Prices, Program,
+        ReadinessReport, Rollout, Scenario, Service, ServiceDetail, ServicePage, Simulation, SimulationPage, Totals,
+        Trust,
         overview::{Mesh, Problem},
     },
     error::Error,
@@ -14,7 +15,7 @@ use crate::{
     summary::{self, Part},
     views::{
         activities::activities, attention::attention, clusters, costs::costs, graph, policies::policies, programs,
-        services, simulation, situation::situation, trust::trust,
+        readiness::Snapshot, services, simulation, situation::situation, trust::trust,
     },
     words::clip,
 };
@@ -127,10 +128,36 @@ impl Dashboard {
     /// # Errors
     /// Fails if the scenario contradicts itself, or names a cluster or a service that the mesh does not have.
     pub fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
-        if let Some(name) = &scenario.service {
-            self.service(name)?;
-        }
-        simulation::simulate(&self.state, scenario, self.services())
+        self.simulation_page(scenario).map(|page| page.simulation)
+    }
+
+    /// Returns [`Dashboard::simulate`] with what the requests would meet.
+    ///
+    /// # Errors
+    /// As [`Dashboard::simulate`].
+    pub fn simulation_page(&self, scenario: Scenario) -> Result<SimulationPage, Error> {
+        simulation::page(&self.state, scenario, self.services())
+    }
+
+    /// Returns the same simulation with every route.
+    ///
+    /// # Errors
+    /// As [`Dashboard::simulate`].
+    pub fn forecast(&self, scenario: &Scenario) -> Result<Forecast, Error> {
+        simulation::forecast(&self.state, scenario)
+    }
+
+    /// Returns only what the requests would meet.
+    ///
+    /// # Errors
+    /// As [`Dashboard::simulate`].
+    pub fn readiness_of(&self, scenario: &Scenario) -> Result<ReadinessReport, Error> {
+        simulation::report(&self.state, scenario)
+    }
+
+    /// Returns a copy of what a simulation reads. It shares the summaries.
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot(self.state.for_simulation())
     }
 
     /// Returns the activities and the policies.

@@ -33,7 +33,7 @@ pub(super) fn symptoms(state: &State, assessment: &Assessment) -> Vec<Symptom> {
             (None, None) => {}
         }
         if let Some(status) = status {
-            symptoms.extend(changed_address(member, status));
+            symptoms.extend(changed_address(state, member, status));
             symptoms.extend(missing_gateway(member, status));
             symptoms
                 .extend(status.disk_full.then(|| full_disk(name, format!("the disk of control in {name} is full"))));
@@ -77,10 +77,10 @@ fn degraded(cluster: &str, text: String) -> Symptom {
 }
 
 /// Other clusters learn a new address from the federation. That fails only if the cluster has lost all of them.
-fn changed_address(member: &Member, status: &Status) -> Option<Symptom> {
+fn changed_address(state: &State, member: &Member, status: &Status) -> Option<Symptom> {
     // The machines that dial the former address look offline.
-    let is_lost = |peer: &Peer| peer.has_no_path() || peer.is_offline();
-    let is_alone = !status.peers.is_empty() && status.peers.values().all(is_lost);
+    let is_lost = |(name, peer): (_, &Peer)| peer.has_no_path() || state.is_offline(name);
+    let is_alone = !status.peers.is_empty() && status.peers.iter().all(is_lost);
     let address = member.gateways.first().filter(|_| is_alone && !status.former_addresses.is_empty())?;
     let address = address.trim_end_matches("/udp").trim_end_matches("/tcp");
     let name = member.name.as_str();

@@ -98,7 +98,7 @@ pub(crate) fn of_problems(problems: &[Problem]) -> impl Iterator<Item = (String,
         let has_declines = !problem.pods.is_empty() || problem.zone.is_some() || !problem.spilled.is_empty();
         let has_own_event = has_declines
             || problem.kind.breaks_promise()
-            || problem.kind == ProblemKind::ProgramFailing
+            || matches!(problem.kind, ProblemKind::ProgramFailing | ProblemKind::Unprotected)
             || matches!(
                 problem.kind,
                 NotReplicating | Hanging | Overloaded | Denied | Rejected | SpillRefused | ConnectionsReset

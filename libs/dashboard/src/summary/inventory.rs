@@ -1,15 +1,12 @@
 //! What users run in a cluster: its programs, and the ports of the services that it does not export.
-//!
-//! It follows the encoded [`super::Summary`] as a further field, which releases before 0.5.0 neither send nor read.
 
 use std::collections::BTreeMap;
 
-use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use super::{
     catalog::Entry,
-    part::{Content, InvalidSummary, Part},
+    part::{Content, InvalidSummary},
 };
 use crate::{api::Program, words::clip};
 
@@ -31,13 +28,6 @@ pub struct Inventory {
     pub ports: BTreeMap<String, Vec<u16>>,
 }
 
-/// The field that continues the envelope of a summary.
-#[derive(Message)]
-struct Annex {
-    #[prost(bytes, tag = "3")]
-    inventory: Vec<u8>,
-}
-
 impl Inventory {
     /// The number of programs, and the number of services with ports.
     pub const MAX_ENTRIES: usize = 200;
@@ -57,18 +47,6 @@ impl Inventory {
         self.ports = self.ports.into_iter().take(Self::MAX_ENTRIES).collect();
         self.ports.values_mut().for_each(|ports| ports.truncate(Entry::MAX_PORTS));
         self
-    }
-}
-
-impl Part<Inventory> {
-    /// Returns the bytes to append to an encoded summary.
-    pub(super) fn annex(&self) -> Vec<u8> {
-        Annex { inventory: self.bytes().to_vec() }.encode_to_vec()
-    }
-
-    /// Reads the inventory in the next summary of the same cluster.
-    pub(crate) fn next_in(&self, summary: &[u8]) -> Result<Self, InvalidSummary> {
-        self.decode_next(&Annex::decode(summary)?.inventory)
     }
 }
 

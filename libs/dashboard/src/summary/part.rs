@@ -63,11 +63,15 @@ pub struct Part<T>(Arc<(T, Vec<u8>)>);
 impl<T: Content> Part<T> {
     /// Encodes a content, and cuts it until it fits.
     #[must_use]
-    pub fn new(mut content: T) -> Self {
+    pub fn new(content: T) -> Self {
+        Self::within(content, T::MAX_SIZE)
+    }
+
+    pub(super) fn within(mut content: T, max_size: usize) -> Self {
         for _ in 0..u16::BITS {
             let (plain, mut bytes) = (content.to_bytes(), vec![]);
             let mut encoder = DeflateEncoder::new(plain.as_slice(), Compression::fast());
-            if plain.len() <= MAX_PLAIN_SIZE && encoder.read_to_end(&mut bytes).is_ok_and(|size| size <= T::MAX_SIZE) {
+            if plain.len() <= MAX_PLAIN_SIZE && encoder.read_to_end(&mut bytes).is_ok_and(|size| size <= max_size) {
                 return Self(Arc::new((content, bytes)));
             }
             content.shrink();
@@ -84,7 +88,9 @@ impl<T: Content> Part<T> {
         differs
     }
 
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    /// Returns true if one part is a clone of the other.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 

@@ -1,7 +1,7 @@
 //! The summary of the local cluster as other clusters get it. Only changed bytes travel, so it leaves out the changes
 //! whose number grows with the mesh. A small mesh gets everything.
 
-use super::{Catalog, Config, Part, Peer, Status, Summary};
+use super::{Annexes, Catalog, Config, Dependencies, Entry, Part, Peer, Rehearsal, Status, Summary};
 use crate::api::ConfigObject;
 
 /// With more unused services than this, other clusters get none of them.
@@ -23,6 +23,8 @@ pub struct SharedSummary {
     summary: Summary,
     /// The catalog from which the shared one was made.
     source: Part<Catalog>,
+    /// The rehearsal with which it was made.
+    rehearsal: Part<Rehearsal>,
     /// The uptime at which the transfers were last renewed.
     transfers_at_ms: u64,
 }
@@ -30,12 +32,19 @@ pub struct SharedSummary {
 impl SharedSummary {
     /// Follows the local summary, and returns the summary to publish.
     pub fn update(&mut self, local: &Summary) -> &Summary {
+        self.update_with(local, &Annexes::default())
+    }
+
+    /// Does the same, and keeps the routes that a simulation needs to follow the calls in the annexes.
+    pub fn update_with(&mut self, local: &Summary, annexes: &Annexes) -> &Summary {
+        let last = std::mem::replace(&mut self.rehearsal, annexes.rehearsal.clone());
+        let has_other_calls = !last.is_same(&self.rehearsal) && last.dependencies != self.rehearsal.dependencies;
         if is_outdated(&self.summary.status, &local.status) {
             self.summary.status = local.status.clone();
         }
-        if !self.source.is_same(&local.catalog) {
+        if has_other_calls || !self.source.is_same(&local.catalog) {
             self.source = local.catalog.clone();
-            self.summary.catalog = without_unused(&local.catalog);
+            self.summary.catalog = without_unused(&local.catalog, &self.rehearsal.dependencies);
         }
         self.summary.traffic = local.traffic.clone();
         self.update_config(&local.config, local.status.peers.len());
@@ -82,10 +91,11 @@ fn is_outdated(shared: &Status, local: &Status) -> bool {
         || without_figures(shared) != without_figures(local)
 }
 
-fn without_unused(catalog: &Part<Catalog>) -> Part<Catalog> {
+fn without_unused(catalog: &Part<Catalog>, dependencies: &Dependencies) -> Part<Catalog> {
     if catalog.entries.iter().filter(|entry| entry.is_unused).count() <= MAX_UNUSED {
         return catalog.clone();
     }
-    let entries = catalog.entries.iter().filter(|entry| !entry.is_unused).cloned().collect();
+    let is_needed = |entry: &&Entry| !entry.is_unused || dependencies.mentions(&entry.service);
+    let entries = catalog.entries.iter().filter(is_needed).cloned().collect();
     Part::new(Catalog { entries, clusters: catalog.clusters.clone(), omitted: catalog.omitted })
 }

@@ -23,8 +23,6 @@ pub const MAX_REFUSALS: usize = 50;
 pub(super) const MAX_CLUSTERS: usize = 256;
 /// The part of lost packets below which no diagnosis looks at the figure.
 const NOTABLE_LOSS: f64 = 0.01;
-/// The reason of [`Peer::offline`]. Other clusters recognise such a peer by it, so it must not change.
-const OFFLINE: &str = "it is offline; no cluster depends on it, because it has no address, no vote and no exports";
 
 /// The proxies of a cluster, and its view of the others.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -75,19 +73,6 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Returns a machine that only calls others, and is off or asleep. Its health is unknown, which raises no alarm in
-    /// any release.
-    #[must_use]
-    pub fn offline() -> Self {
-        Self { health: Health::Unknown, why: OFFLINE.into(), ..Self::default() }
-    }
-
-    /// Returns true if it was made by [`Peer::offline`].
-    #[must_use]
-    pub fn is_offline(&self) -> bool {
-        self.health == Health::Unknown && self.why == OFFLINE
-    }
-
     /// Removes the measurements that vary while all is well.
     pub(super) fn clear_figures(&mut self) {
         self.link.rtt_ms = None;

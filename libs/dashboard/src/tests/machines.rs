@@ -8,13 +8,13 @@ use super::{
 };
 use crate::{
     api::{Health, Level, ProgramState, overview::ProblemKind},
-    summary::{Inventory, Part, Peer, Summary},
+    summary::{Annexes, Inventory, Part, Peer, Summary},
 };
 
 /// Lets the second cluster send an inventory.
 fn send(sample: &mut Sample, inventory: Value) {
     let inventory = Part::new(serde_json::from_value::<Inventory>(inventory).unwrap());
-    let bytes = sample.summary(1).encode_with(&inventory);
+    let bytes = sample.summary(1).encode_with(&Annexes { inventory, ..Annexes::default() });
     // This is how earlier releases read it.
     Summary::default().decode_next(&bytes).unwrap();
     sample.dashboard.receive(&sample.names[1], &bytes, sample.now_ms).unwrap();
@@ -61,8 +61,9 @@ fn programs_have_their_addresses_and_no_state_once_their_cluster_is_silent() {
 #[test]
 fn an_offline_machine_is_no_problem_even_if_an_earlier_release_calls_it_down() {
     let mut sample = Sample::new(3, 3);
+    sample.dashboard.set_offline([sample.names[1].clone()].into());
     let situation = run(&mut sample, 20, |from, summary| match from {
-        0 => set_peer(summary, "us-east-1", Peer::offline()),
+        0 => set_peer(summary, "us-east-1", Peer { health: Health::Unknown, ..Peer::default() }),
         2 => set_peer(summary, "us-east-1", Peer { health: Health::Down, ..Peer::default() }),
         _ => {}
     });

@@ -1,64 +1,54 @@
-//! Predicts where the requests of all clusters would go. It repeats each cluster's decision from its summary, with the
-//! functions that `isthmus failover simulate` uses.
+//! The answers about one scenario.
 
-mod callers;
-
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::BTreeMap;
 
 use isthmus_mesh::{
-    failover::{
-        call_chains,
-        load_forecast::ForecastTarget,
-        service_forecast::{self, ImporterForecast, ServiceForecast, reachable_targets},
-        steering::{ClusterDecision, TierDecision},
-        tiers::TierCluster,
-    },
-    failover_policy::WhenNothingHealthy,
+    failover::service_forecast::{self, ImporterForecast},
     name::ClusterName,
 };
 
-use self::callers::Calls;
-use super::graph;
+use super::{graph, readiness};
 use crate::{
-    api::{Scenario, Service, SimulatedCluster, SimulatedOverload, SimulatedRoute, Simulation},
+    api::{
+        Forecast, ReadinessReport, Scenario, Service, SimulatedCluster, SimulatedOverload, SimulatedRoute, Simulation,
+        SimulationPage,
+    },
     error::Error,
     rates::{capacity, round},
-    state::{Route, State},
-    summary::{Cause, Peer, Place},
-    words::clip,
+    simulation::{self, Assumptions, MIN_CHANGE, Model, Outcome},
+    state::State,
 };
-
-/// A smaller change of a rate is rounding, in requests a second.
-const MIN_CHANGE: f64 = 0.05;
 
 /// The requests a second that each service would get, by cluster.
 type Loads<'a> = BTreeMap<(ClusterName, &'a str), f64>;
 
-/// A checked scenario.
-struct Assumptions<'a> {
-    members: BTreeMap<&'a str, &'a ClusterName>,
-    down: BTreeSet<ClusterName>,
-    drained: BTreeSet<ClusterName>,
-    pinned: BTreeSet<ClusterName>,
-    /// The only service that is drained or pinned.
-    service: Option<String>,
+pub(crate) fn report(state: &State, scenario: &Scenario) -> Result<ReadinessReport, Error> {
+    let assumed = Assumptions::new(state, scenario)?;
+    Ok(simulation::report(Outcome::new(&Model::new(state), &assumed).findings))
 }
 
-/// Simulates a scenario. `services` are all services, because a move of one service moves its calls too.
-pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) -> Result<Simulation, Error> {
+pub(crate) fn forecast(state: &State, scenario: &Scenario) -> Result<Forecast, Error> {
+    let assumed = Assumptions::new(state, scenario)?;
+    let model = Model::new(state);
+    let outcome = Outcome::new(&model, &assumed);
+    let expected = state.names().filter(|name| !assumed.down.contains(name) && !state.is_offline(name));
+    Ok(Forecast {
+        routes: outcome.all_routes(&model, &assumed).into_iter().map(Into::into).collect(),
+        readiness: simulation::report(outcome.findings),
+        visitors: outcome.visitors,
+        silent: expected.filter(|name| state.current(name).is_none()).map(ToString::to_string).collect(),
+        checked_calls: readiness::checked_calls(state),
+        calls_since_ms: readiness::calls_since_ms(state),
+        down: assumed.down,
+        drained: assumed.drained,
+    })
+}
+
+pub(crate) fn page(state: &State, scenario: Scenario, services: &[Service]) -> Result<SimulationPage, Error> {
     let assumed = Assumptions::new(state, &scenario)?;
-    let calls = Calls::new(state);
-    let by_name: BTreeMap<_, _> = services.iter().map(|service| (service.service.as_str(), service)).collect();
-    let forecast = |route: Route<'_>| {
-        let service = by_name.get(route.entry.service.as_str());
-        let reserves = service.map(|service| assumed.reserves(state, route, service)).unwrap_or_default();
-        assumed.forecast(route, &reserves, &calls)
-    };
-    let forecasts = state.routes().map(forecast).collect();
-    let forecasts = call_chains::follow(forecasts, &assumed.down);
+    let model = Model::new(state);
+    let outcome = Outcome::new(&model, &assumed);
+    let forecasts = outcome.all_routes(&model, &assumed);
     let mut by_service = BTreeMap::<&str, Vec<_>>::new();
     forecasts.iter().for_each(|forecast| by_service.entry(&forecast.service).or_default().push(forecast));
     let mut rows = vec![];
@@ -67,7 +57,7 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
     for service in services {
         let Some(forecasts) = by_service.get(service.service.as_str()) else { continue };
         let forecast = service_forecast::forecast(forecasts, &assumed.down);
-        rows.extend(forecast.rows.into_iter().filter_map(|row| assumed.row(row)));
+        rows.extend(forecast.rows.into_iter().filter_map(|one| row(&assumed, one)));
         for (cluster, load) in forecast.loads {
             if assumed.concerns(&service.service) || load.then > load.current + MIN_CHANGE {
                 overloads.extend(overload(service, &cluster, load.then));
@@ -76,10 +66,9 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
         }
     }
     let harmed = rows.iter().filter(|row| row.refused_rps > 0.0 || row.then.is_empty());
-    let cluster = |name| assumed.load(state, name, services, &loads);
     let Scenario { down, drained, pinned, service } = scenario;
-    Ok(Simulation {
-        clusters: state.names().map(cluster).collect(),
+    let simulation = Simulation {
+        clusters: state.names().map(|name| cluster(state, &assumed, name, services, &loads)).collect(),
         needed_by: graph::dependents(state, harmed.map(|row| row.service.as_str()).collect()),
         silent: state.names().filter(|name| state.current(name).is_none()).map(ToString::to_string).collect(),
         not_applied_to: state.not_operated_by(&state.local),
@@ -89,7 +78,8 @@ pub(crate) fn simulate(state: &State, scenario: Scenario, services: &[Service]) 
         drained,
         pinned,
         service,
-    })
+    };
+    Ok(SimulationPage { simulation, readiness: simulation::report(outcome.findings), visitors: outcome.visitors })
 }
 
 fn overload(service: &Service, cluster: &ClusterName, rps: f64) -> Option<SimulatedOverload> {
@@ -98,138 +88,48 @@ fn overload(service: &Service, cluster: &ClusterName, rps: f64) -> Option<Simula
     Some(SimulatedOverload { service: service.service.clone(), cluster: cluster.to_string(), then_rps, capacity_rps })
 }
 
-impl<'a> Assumptions<'a> {
-    fn new(state: &'a State, scenario: &Scenario) -> Result<Self, Error> {
-        let members: BTreeMap<_, _> = state.names().map(|name| (name.as_str(), name)).collect();
-        let find = |name: &str| {
-            members.get(name).copied().cloned().ok_or_else(|| {
-                let known = members.keys().copied().collect::<Vec<_>>().join(", ");
-                Error::NotFound(format!("no cluster {} in this mesh; its clusters are {known}", clip(name, 63)))
-            })
-        };
-        let parse = |names: &Option<String>| -> Result<BTreeSet<_>, _> {
-            names
-                .iter()
-                .flat_map(|names| names.split(','))
-                .map(str::trim)
-                .filter(|name| !name.is_empty())
-                .map(find)
-                .collect()
-        };
-        let (down, drained, pinned) = (parse(&scenario.down)?, parse(&scenario.drained)?, parse(&scenario.pinned)?);
-        if let Some(both) = down.intersection(&drained).next() {
-            return Err(Error::Invalid(format!("{both} cannot be both down and drained; leave one out")));
-        }
-        if !pinned.is_empty() && scenario.service.is_none() {
-            return Err(Error::Invalid("a pin is for one service; add service=namespace/name".into()));
-        }
-        Ok(Self { members, down, drained, pinned, service: scenario.service.clone() })
-    }
+/// Returns `None` for a route that the scenario does not concern.
+fn row(assumed: &Assumptions, forecast: ImporterForecast) -> Option<SimulatedRoute> {
+    let is_concerned = assumed.concerns(&forecast.service);
+    let has_other_rate = (forecast.then_per_second - forecast.requests_per_second).abs() >= MIN_CHANGE;
+    let stays = is_concerned && forecast.then.keys().any(|cluster| assumed.drained.contains(cluster));
+    let [now, then] = [forecast.current, forecast.then]
+        .map(|split| split.into_iter().map(|(name, part)| (name.to_string(), round(part))).collect::<BTreeMap<_, _>>());
+    let then_rps = round(forecast.then_per_second);
+    let refused_rps = if then.is_empty() { then_rps } else { round(forecast.refused_per_second) };
+    (has_other_rate || is_concerned && (stays || refused_rps > 0.0 || now != then)).then_some(SimulatedRoute {
+        service: forecast.service,
+        from: forecast.importer,
+        rps: round(forecast.requests_per_second),
+        then_rps,
+        now,
+        then,
+        refused_rps,
+        stays,
+    })
+}
 
-    /// Returns true if the scenario is about this service.
-    fn concerns(&self, service: &str) -> bool {
-        self.service.as_ref().is_none_or(|only| only == service)
+fn cluster(
+    state: &State,
+    assumed: &Assumptions,
+    name: &ClusterName,
+    services: &[Service],
+    loads: &Loads<'_>,
+) -> SimulatedCluster {
+    let is_known = state.current(name).is_some();
+    let mut now = 0.0;
+    let mut then = vec![];
+    for service in services.iter().filter(|service| assumed.concerns(&service.service)) {
+        let Some(here) = service.clusters.get(name.as_str()) else { continue };
+        let load = loads.get(&(name.clone(), service.service.as_str()));
+        now += here.rps.unwrap_or_default();
+        then.push((load.copied().unwrap_or_default(), here.capacity_rps));
     }
-
-    /// Returns the reserves of a route that the scenario may need: the pinned ones, and one for each cluster that is out.
-    fn reserves(&self, state: &State, route: Route<'_>, service: &Service) -> Vec<(&'a ClusterName, Place)> {
-        let usable = |(name, tier): (&str, u32)| {
-            let name = *self.members.get(name)?;
-            let there = service.clusters.get(name.as_str())?;
-            let healthy = there.healthy.filter(|healthy| *healthy > 0)?;
-            let has_path = !state.current(route.from)?.status.peers.get(name).is_some_and(Peer::has_no_path);
-            has_path.then(|| (name, Place { tier, weight: 1, healthy, total: there.total, ..Place::default() }))
-        };
-        let is_pinned = |(name, _): &(&str, u32)| self.pinned.iter().any(|pinned| pinned.as_str() == *name);
-        let others = route.reserves().filter(|one| !is_pinned(one)).filter_map(usable);
-        let pinned = route.reserves().filter(is_pinned).filter_map(usable);
-        others.take(self.down.len() + self.drained.len()).chain(pinned).collect()
-    }
-
-    fn forecast(&self, route: Route<'_>, reserves: &[(&'a ClusterName, Place)], calls: &Calls<'_>) -> ServiceForecast {
-        let is_concerned = self.concerns(&route.entry.service);
-        let (mut current, mut tiers, mut gone) = (vec![], BTreeMap::<_, Vec<_>>::new(), self.down.clone());
-        let places = route.places().filter_map(|(name, place)| Some((*self.members.get(name)?, place)));
-        for (name, place) in places.chain(reserves.iter().map(|(name, place)| (*name, place))) {
-            if place.cause() == Cause::Unreachable {
-                gone.insert(name.clone());
-            } else if place.traffic > 0.0 || place.healthy > 0 && place.cause() == Cause::None {
-                let (traffic, limit) = (place.traffic.into(), place.limit.map(f64::from));
-                current.push(ForecastTarget { cluster: name.clone(), traffic, limit });
-            }
-            // A pinned cluster is a tier before all others.
-            let tier = (!(is_concerned && self.pinned.contains(name))).then_some(place.tier);
-            tiers.entry(tier).or_default().push(self.decision(name, place, is_concerned));
-        }
-        let tiers: Vec<_> =
-            tiers.into_values().map(|tier| TierDecision::new("", tier, route.entry.healthy_share)).collect();
-        let when =
-            route.entry.tries_all.map(|all| if all { WhenNothingHealthy::TryAll } else { WhenNothingHealthy::Fail });
-        // The route of another service stays as it is, even if its shares are changing.
-        let is_changed = is_concerned || !self.down.is_empty();
-        let then = if is_changed { reachable_targets(&tiers, when, &gone) } else { current.clone() };
-        ServiceForecast {
-            service: route.entry.service.clone(),
-            importer: route.from.to_string(),
-            requests_per_second: calls.rate(route),
-            callers: Some(calls.callers(route)),
-            current,
-            then,
-            ..ServiceForecast::default()
-        }
-    }
-
-    fn decision(&self, name: &ClusterName, place: &Place, is_concerned: bool) -> ClusterDecision {
-        let (healthy, total, limit) = (place.healthy, place.total, place.limit.map(f64::from));
-        let weight = if is_concerned && self.pinned.contains(name) { 1 } else { place.weight };
-        let is_out = self.down.contains(name) || is_concerned && self.drained.contains(name);
-        ClusterDecision {
-            cluster: TierCluster { name: name.clone(), weight, healthy, total, capacity: None, limit },
-            share: if is_out { 0.0 } else { 1.0 - f64::from(place.withheld) },
-            reason: String::new(),
-            changes_when: String::new(),
-            since: Duration::ZERO,
-        }
-    }
-
-    /// Returns `None` for a route that the scenario does not concern.
-    fn row(&self, forecast: ImporterForecast) -> Option<SimulatedRoute> {
-        let is_concerned = self.concerns(&forecast.service);
-        let has_other_rate = (forecast.then_per_second - forecast.requests_per_second).abs() >= MIN_CHANGE;
-        let stays = is_concerned && forecast.then.keys().any(|cluster| self.drained.contains(cluster));
-        let [now, then] = [forecast.current, forecast.then].map(|split| {
-            split.into_iter().map(|(name, part)| (name.to_string(), round(part))).collect::<BTreeMap<_, _>>()
-        });
-        let rps = round(forecast.requests_per_second);
-        let then_rps = round(forecast.then_per_second);
-        let refused_rps = if then.is_empty() { then_rps } else { round(forecast.refused_per_second) };
-        let (service, from) = (forecast.service, forecast.importer);
-        (has_other_rate || is_concerned && (stays || refused_rps > 0.0 || now != then)).then_some(SimulatedRoute {
-            service,
-            from,
-            rps,
-            then_rps,
-            now,
-            then,
-            refused_rps,
-            stays,
-        })
-    }
-
-    fn load(&self, state: &State, name: &ClusterName, services: &[Service], loads: &Loads<'_>) -> SimulatedCluster {
-        let (mut now, mut then, is_known) = (0.0, vec![], state.current(name).is_some());
-        for service in services.iter().filter(|service| self.concerns(&service.service)) {
-            let Some(here) = service.clusters.get(name.as_str()) else { continue };
-            let load = loads.get(&(name.clone(), service.service.as_str()));
-            now += here.rps.unwrap_or_default();
-            then.push((load.copied().unwrap_or_default(), here.capacity_rps));
-        }
-        let then_rps = round(then.iter().fold(0.0, |sum, (rps, _)| sum + rps));
-        SimulatedCluster {
-            cluster: name.to_string(),
-            now_rps: is_known.then(|| round(now)),
-            then_rps: (is_known && !self.down.contains(name)).then_some(then_rps),
-            capacity_rps: capacity(then.into_iter()),
-        }
+    let then_rps = round(then.iter().fold(0.0, |sum, (rps, _)| sum + rps));
+    SimulatedCluster {
+        cluster: name.to_string(),
+        now_rps: is_known.then(|| round(now)),
+        then_rps: (is_known && !assumed.down.contains(name)).then_some(then_rps),
+        capacity_rps: capacity(then.into_iter()),
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn situation(
         .map(|headline| (Level::Warning, headline))
         .or_else(|| Some((Level::Notice, transition(state, assessment, activities)?)))
         .or_else(|| Some((Level::Notice, first_problem(problems, Level::Notice)?)))
-        .unwrap_or_else(|| (Level::Ok, without_problems(state, assessment, diagnosis)));
+        .unwrap_or_else(|| without_incidents(state, assessment, diagnosis));
     let broken = problems.first().filter(|problem| problem.kind.breaks_promise());
     let headline = match broken.and_then(|problem| first_problem(problems, problem.level)) {
         Some(promise) if promise != headline => format!("{promise} {headline}"),
@@ -38,6 +38,8 @@ pub(crate) fn situation(
     };
     let mut sentences = consequences(state, assessment);
     sentences.extend(turned_down(problems, Level::Warning));
+    let open = services_with(problems, |kind| kind == ProblemKind::Unprotected);
+    sentences.extend(sentence(&open, IS, UNGUARDED).filter(|sentence| *sentence != headline));
     if sentences.is_empty() {
         sentences.push(match level {
             Level::Ok => "Nothing is failing over and nothing is being drained.".into(),
@@ -71,8 +73,8 @@ pub(crate) fn situation(
 }
 
 /// Failures that are too few to degrade a service raise no alarm, and denials may be intended. But the mesh is not called
-/// healthy with either.
-fn without_problems(state: &State, assessment: &Assessment, diagnosis: &Diagnosis) -> String {
+/// healthy with either, nor with a standby that is not ready.
+fn without_incidents(state: &State, assessment: &Assessment, diagnosis: &Diagnosis) -> (Level, String) {
     let offline = state.offline().len();
     let clusters = match assessment.clusters.len().saturating_sub(offline) {
         0 | 1 => format!("{} is", state.local),
@@ -80,7 +82,11 @@ fn without_problems(state: &State, assessment: &Assessment, diagnosis: &Diagnosi
         2 => "Both clusters are".into(),
         clusters => format!("All {clusters} clusters are"),
     };
-    if diagnosis.failed_ratio > 0.0 {
+    let unready = services_with(&diagnosis.problems, ProblemKind::is_forecast);
+    if let Some(forecast) = sentence(&unready, IS, "not ready for a failover") {
+        return (Level::Notice, format!("{clusters} up. {forecast}"));
+    }
+    let headline = if diagnosis.failed_ratio > 0.0 {
         format!("{clusters} up. {}", failed_requests(diagnosis.failed_ratio))
     } else if diagnosis.denied_ratio > 0.0 {
         format!("{clusters} up. {} of the requests are denied.", small_percent(diagnosis.denied_ratio))
@@ -88,7 +94,14 @@ fn without_problems(state: &State, assessment: &Assessment, diagnosis: &Diagnosi
         format!("{clusters} up. {rejections}")
     } else {
         format!("{clusters} healthy.")
-    }
+    };
+    (Level::Ok, headline)
+}
+
+/// Returns the services that have a warning of a matching kind.
+fn services_with(problems: &[Problem], matches: fn(ProblemKind) -> bool) -> Vec<&str> {
+    let warnings = problems.iter().filter(|problem| problem.level >= Level::Warning && matches(problem.kind));
+    warnings.filter_map(|problem| problem.service.as_deref()).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn failed_requests(ratio: f64) -> String {
@@ -122,7 +135,7 @@ fn expired_authority(problems: &[Problem]) -> Option<String> {
 
 /// Says where the first problem of this level is, together with its like. The list of problems has the causes.
 fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
-    let kind = problems.iter().find(|problem| problem.level == level)?.kind;
+    let kind = problems.iter().find(|problem| problem.level == level && !problem.kind.is_forecast())?.kind;
     let names = |name: fn(&Problem) -> Option<&str>| {
         let names: BTreeSet<_> =
             problems.iter().filter(|problem| problem.kind == kind && problem.level == level).filter_map(name).collect();
@@ -150,6 +163,9 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         ProblemKind::TwoPrimaries => sentence(&services, ["may have"; 2], "primaries in several clusters"),
         ProblemKind::StandbyOpen => sentence(&services, HAS, "a standby that may accept writes"),
         ProblemKind::ResidencyBroken => sentence(&services, IS, "used in a cluster that constraints rule out"),
+        ProblemKind::Unprotected => sentence(&services, IS, UNGUARDED),
+        ProblemKind::PublicCertificateInvalid => sentence(&clusters, HAS, "an invalid public certificate"),
+        ProblemKind::PublicCertificateExpiring => sentence(&clusters, HAS, "a public certificate that expires soon"),
         ProblemKind::PolicyRejected => sentence(&clusters, HAS, "a rejected policy"),
         ProblemKind::SpillRefused => sentence(&services, HAS, "a standby that refuses its requests"),
         ProblemKind::RequestsFail => sentence(&services, HAS, "callers whose requests fail"),
@@ -181,6 +197,7 @@ fn sentence(names: &[&str], [singular, plural]: [&str; 2], rest: &str) -> Option
 
 const IS: [&str; 2] = ["is", "are"];
 const HAS: [&str; 2] = ["has", "have"];
+const UNGUARDED: &str = "served by a cluster that lacks a guard";
 
 fn outage(state: &State, assessment: &Assessment) -> Option<String> {
     if assessment.is_isolated {

@@ -1,0 +1,34 @@
+//! What control needs of the summaries to rehearse failovers, and to decide about its ingress.
+
+use std::collections::BTreeMap;
+
+use isthmus_mesh::{name::ClusterName, public_host::PublicHosts, readiness::Finding};
+
+use super::Dashboard;
+use crate::summary::{Part, Rehearsal};
+
+impl Dashboard {
+    /// Returns `None` for a cluster that does not report, or does not rehearse.
+    pub fn rehearsal(&self, cluster: &ClusterName) -> Option<&Rehearsal> {
+        self.state.rehearsal(cluster)
+    }
+
+    /// Returns true if a cluster's summary omits findings, and [`Dashboard::set_all_findings`] has not supplied them.
+    pub fn lacks_findings(&self, cluster: &ClusterName) -> bool {
+        let is_fetched = self.state.received.get(cluster).is_some_and(|received| received.all_findings.is_some());
+        !is_fetched && self.rehearsal(cluster).is_some_and(|rehearsal| rehearsal.omitted > 0)
+    }
+
+    /// Takes the whole list of a cluster's findings. It holds until the cluster reports other findings.
+    pub fn set_all_findings(&mut self, cluster: &ClusterName, findings: Vec<Finding>) {
+        if let Some(received) = self.state.received.get_mut(cluster) {
+            received.all_findings = Some(findings.into());
+        }
+    }
+
+    /// Returns the hosts in the last summary of each cluster.
+    pub fn public_hosts(&self) -> BTreeMap<ClusterName, Part<PublicHosts>> {
+        let received = self.state.received.iter();
+        received.map(|(name, received)| (name.clone(), received.annexes.public_hosts.clone())).collect()
+    }
+}

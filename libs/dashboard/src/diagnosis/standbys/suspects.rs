@@ -1,0 +1,76 @@
+//! Picks the services whose standbys may not be ready, without a simulation.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use isthmus_mesh::readiness::Finding;
+
+use crate::state::State;
+
+/// Returns the services that a finding is about.
+pub(super) fn services(finding: &Finding) -> impl Iterator<Item = String> {
+    finding.condition.dependency.iter().chain([&finding.service]).map(ToString::to_string)
+}
+
+/// Returns the services that several clusters publish, unless all of them serve the same hosts.
+pub(super) fn behind_uneven_hosts(state: &State) -> BTreeSet<String> {
+    let mut served = BTreeMap::<_, BTreeMap<_, BTreeSet<_>>>::new();
+    let mut failing = BTreeSet::new();
+    for cluster in state.names() {
+        for host in state.annexes(cluster).into_iter().flat_map(|annexes| &annexes.public_hosts.hosts) {
+            failing.extend(host.obstacle.map(|_| &host.name));
+            for service in &host.services {
+                served.entry(service).or_default().entry(cluster).or_default().insert((&host.name, host.has_tls));
+            }
+        }
+    }
+    served.retain(|_, clusters| {
+        let first = clusters.values().next();
+        clusters.values().any(|hosts| Some(hosts) != first || hosts.iter().any(|(name, _)| failing.contains(name)))
+    });
+    served.into_keys().map(ToString::to_string).collect()
+}
+
+/// Returns the services with a limit or a capacity that the requests of the whole mesh exceed.
+pub(super) fn possibly_overloaded(state: &State, limits: &[&Finding]) -> BTreeSet<String> {
+    if state.rates.services.is_empty() {
+        return BTreeSet::new();
+    }
+    let exceeds =
+        |service: &str, bound: f64| state.rates.services.get(service).is_some_and(|load| load.rate.all > bound);
+    let is_low = |finding: &&Finding| {
+        let limited = finding.condition.dependency.as_ref().unwrap_or(&finding.service);
+        finding.condition.above_per_minute.is_some_and(|limit| exceeds(&limited.to_string(), limit as f64 / 60.0))
+    };
+    let mut suspects: BTreeSet<_> = limits.iter().copied().filter(is_low).flat_map(services).collect();
+    for entry in state.routes().map(|route| route.entry) {
+        if entry
+            .capacity
+            .is_some_and(|capacity| !suspects.contains(&entry.service) && exceeds(&entry.service, capacity))
+        {
+            suspects.insert(entry.service.clone());
+        }
+    }
+    suspects
+}
+
+/// Adds the direct and indirect callers, whose moves would move the requests of the suspects.
+pub(super) fn with_callers<'a>(state: &'a State, suspects: &'a BTreeSet<String>) -> HashSet<&'a str> {
+    let flows =
+        state.reporting().flat_map(|(_, summary)| summary.traffic.flows()).map(|(key, _)| (key.caller, key.service));
+    let rehearsed = state.names().filter_map(|name| state.rehearsal(name)).flat_map(|one| one.dependencies.edges());
+    let mut callers = HashMap::<&str, BTreeSet<&str>>::new();
+    for (caller, service) in flows.chain(rehearsed) {
+        callers.entry(service).or_default().insert(caller);
+    }
+    // The calls of pods that have several services are counted under the name of one.
+    for entry in state.routes().map(|route| route.entry).filter(|entry| !entry.also_served.is_empty()) {
+        callers.entry(&entry.service).or_default().extend(entry.also_served.iter().map(String::as_str));
+    }
+    let mut services = HashSet::new();
+    let mut due: Vec<_> = suspects.iter().map(String::as_str).collect();
+    while let Some(service) = due.pop() {
+        services.insert(service);
+        due.extend(callers.remove(service).into_iter().flatten());
+    }
+    services
+}

@@ -1,0 +1,115 @@
+//! Predicts where the requests of all clusters would go in a scenario, and what they would meet there. The command, the
+//! dashboard, the diagnosis and drills all use it. It repeats each cluster's decision from that cluster's summary.
+//!
+//! A [`Model`] is built once for many scenarios. A scenario computes only the routes that it touches, so trying every
+//! cluster costs a few passes over the mesh, and not one pass for each cluster.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `assumptions` | the clusters that are down, drained or pinned |
+//! | `model` | the routes, calls and findings of the mesh, indexed |
+//! | `route` | where one cluster would send its requests for one service |
+//! | `visitors` | the ingress that would take each public host |
+//! | `load` | the rates, followed along call chains |
+//! | `reach` | the standbys that would get requests, however rare |
+//! | `rehearsed` | the findings of clusters that these requests would meet |
+//! | `losses` | services without a standby, and exceeded limits and capacities |
+//! | `unknown` | what could not be checked |
+//! | `report` | one list of all findings |
+
+mod assumptions;
+mod load;
+mod losses;
+mod model;
+mod reach;
+mod rehearsed;
+mod report;
+mod route;
+mod unknown;
+mod visitors;
+
+use std::collections::BTreeSet;
+
+use isthmus_mesh::failover::service_forecast::ServiceForecast;
+
+pub(crate) use self::{
+    assumptions::{Assumptions, FailureDomain},
+    load::MIN_CHANGE,
+    model::Model,
+    report::report,
+};
+use self::{load::Load, losses::Losses, reach::Reach, visitors::Visitors};
+use crate::api::{MovedVisitors, ReadinessFinding, ReadinessState};
+
+/// The result of one scenario.
+pub(crate) struct Outcome<'a> {
+    load: Load<'a>,
+    reach: Reach<'a>,
+    pub(crate) visitors: Vec<MovedVisitors>,
+    pub(crate) findings: Vec<ReadinessFinding>,
+}
+
+impl<'a> Outcome<'a> {
+    pub(crate) fn new(model: &Model<'a>, assumed: &Assumptions) -> Self {
+        let visitors = Visitors::new(model, assumed);
+        let load = Load::new(model, assumed, &visitors.transfers);
+        let reach = Reach::new(model, assumed, &load, &visitors.transfers);
+        let mut findings = rehearsed::findings(model, assumed, &load, &reach);
+        findings.extend(Losses { model, assumed, load: &load, reach: &reach }.findings(&findings));
+        findings.extend(visitors.findings);
+        findings.extend(unknown::findings(model, assumed, &reach));
+        for finding in &mut findings {
+            report::finish(model, assumed, finding);
+        }
+        Self { load, reach, visitors: visitors.moved, findings }
+    }
+
+    /// Returns the forecasts of all routes, also of those that the scenario does not touch, by service.
+    pub(crate) fn all_routes(&self, model: &Model<'a>, assumed: &Assumptions) -> Vec<ServiceForecast> {
+        let untouched = model.sites().filter(|site| !self.load.routes.contains_key(site));
+        let mut forecasts: Vec<_> = untouched.map(|site| route::forecast(model, assumed, site)).collect();
+        let is_loss = |one: &&ReadinessFinding| matches!(one.state, ReadinessState::Loss | ReadinessState::Accepted);
+        let failing: BTreeSet<_> =
+            self.findings.iter().filter(is_loss).filter_map(|one| one.cluster.as_deref()).collect();
+        for (site, touched) in &self.load.routes {
+            // A standby that lacks a dependency and has no finding leads these calls elsewhere by its own routes.
+            let is_missed = touched.row.then_per_second >= MIN_CHANGE && failing.contains(site.cluster.as_str());
+            if model.route(*site).is_some() || is_missed {
+                let then_per_second = touched.forecast.then_per_second;
+                forecasts.push(ServiceForecast { then_per_second, ..route::forecast(model, assumed, *site) });
+            }
+        }
+        forecasts.sort_by(|a, b| a.service.cmp(&b.service).then_with(|| a.importer.cmp(&b.importer)));
+        forecasts.iter_mut().for_each(|forecast| route::add_details(model, forecast));
+        forecasts
+    }
+}
+
+/// What would happen if a cluster or a region were down, or drained. A drain keeps the callers there alive, as the failure
+/// of one service does, so it can meet more.
+pub(crate) struct Trial<'a> {
+    pub(crate) findings: Vec<ReadinessFinding>,
+    /// The services whose requests would move.
+    pub(crate) moved: BTreeSet<&'a str>,
+    /// The number of routes that were computed.
+    pub(crate) work: usize,
+}
+
+impl<'a> Trial<'a> {
+    pub(crate) fn new(model: &Model<'a>, domain: &FailureDomain) -> Self {
+        let mut trial = Self { findings: vec![], moved: BTreeSet::new(), work: 0 };
+        trial.add(model, &Assumptions { down: domain.clusters.clone(), ..Assumptions::default() });
+        trial.add(model, &Assumptions { drained: domain.clusters.clone(), ..Assumptions::default() });
+        trial
+    }
+
+    fn add(&mut self, model: &Model<'a>, assumed: &Assumptions) {
+        let Outcome { load, reach, mut findings, .. } = Outcome::new(model, assumed);
+        let known: BTreeSet<_> = self.findings.iter().map(report::subject).collect();
+        findings.retain(|finding| !known.contains(&report::subject(finding)));
+        let only_if_drained = assumed.down.is_empty();
+        self.findings.extend(findings.into_iter().map(|finding| ReadinessFinding { only_if_drained, ..finding }));
+        self.moved.extend(reach.standbys.keys().map(|standby| standby.service));
+        self.work += load.routes.len();
+    }
+}

@@ -1,0 +1,239 @@
+//! The routes, calls and findings of the clusters that report, indexed so that a scenario finds what it touches.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use isthmus_mesh::{
+    name::{ClusterName, ServiceName},
+    readiness::Finding,
+};
+
+use crate::{
+    ingress::HostIndex,
+    state::{Route, State},
+    summary::{Entry, OTHER, Traffic},
+};
+
+/// A service in a cluster. It stands for the service's pods there, or for the route of the clients there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Site<'a> {
+    pub(super) service: &'a str,
+    pub(super) cluster: &'a ClusterName,
+}
+
+/// A finding of a rehearsal.
+#[derive(Clone, Copy)]
+pub(super) struct Reported<'a> {
+    pub(super) by: &'a ClusterName,
+    pub(super) standby: Site<'a>,
+    pub(super) finding: &'a Finding,
+}
+
+/// A cluster that does not report, or has no entry for the service, has the default.
+#[derive(Default)]
+struct SiteFacts<'a> {
+    route: Option<Route<'a>>,
+    /// The requests a second that each caller sends on the route.
+    callers: Vec<(&'a str, f64)>,
+    /// The requests a second that the pods get.
+    served: f64,
+}
+
+#[derive(Default)]
+struct ServiceFacts<'a> {
+    /// The clusters that have a route for it.
+    importers: Vec<&'a ClusterName>,
+    exporters: Vec<(&'a ClusterName, &'a Entry)>,
+    /// What its pods call now, in any cluster.
+    callees: BTreeSet<&'a str>,
+    /// The services that have the same pods in some cluster.
+    siblings: BTreeSet<&'a str>,
+}
+
+pub(crate) struct Model<'a> {
+    pub(super) state: &'a State,
+    members: HashMap<&'a str, &'a ClusterName>,
+    sites: HashMap<Site<'a>, SiteFacts<'a>>,
+    services: HashMap<&'a str, ServiceFacts<'a>>,
+    /// The routes that send requests to each cluster, or from it.
+    routes_through: HashMap<&'a ClusterName, Vec<Site<'a>>>,
+    findings: HashMap<&'a str, Vec<Reported<'a>>>,
+    /// The services with a finding that holds once a cluster is lost, wherever their routes lead.
+    reliant: HashMap<&'a ClusterName, BTreeSet<&'a str>>,
+    single_active: BTreeSet<String>,
+    pub(super) hosts: BTreeMap<&'a ClusterName, HostIndex<'a>>,
+    /// The clusters that had no room for the names of all their flows.
+    pub(super) with_unnamed_flows: BTreeSet<&'a ClusterName>,
+}
+
+impl<'a> Model<'a> {
+    pub(crate) fn new(state: &'a State) -> Self {
+        Self::of_services(state, |_| true)
+    }
+
+    /// Models only some services. They must include their callers.
+    pub(crate) fn of_services(state: &'a State, includes: impl Fn(&str) -> bool) -> Self {
+        let hosts = |name| Some((name, HostIndex::new(&state.annexes(name)?.public_hosts)));
+        let mut model = Self {
+            state,
+            members: state.names().map(|name| (name.as_str(), name)).collect(),
+            sites: HashMap::new(),
+            services: HashMap::new(),
+            routes_through: HashMap::new(),
+            findings: HashMap::new(),
+            reliant: HashMap::new(),
+            single_active: state.single_active().map(|(service, _)| service).collect(),
+            hosts: state.names().filter_map(hosts).collect(),
+            with_unnamed_flows: BTreeSet::new(),
+        };
+        let routes: Vec<_> = state.routes().filter(|route| includes(&route.entry.service)).collect();
+        routes.iter().for_each(|route| model.add_route(*route));
+        state.reporting().for_each(|(from, summary)| model.add_traffic(from, &summary.traffic));
+        routes.iter().for_each(|route| model.add_load(*route));
+        state.findings().for_each(|(by, finding)| model.add_finding(by, finding));
+        model
+    }
+
+    fn add_route(&mut self, route: Route<'a>) {
+        let service = route.entry.service.as_str();
+        self.sites.entry(Site { service, cluster: route.from }).or_default().route = Some(route);
+        let facts = self.services.entry(service).or_default();
+        facts.importers.push(route.from);
+        if !route.entry.exported_to.is_empty() {
+            facts.exporters.push((route.from, route.entry));
+        }
+        facts.siblings.extend(route.entry.also_served.iter().map(String::as_str));
+        for sibling in &route.entry.also_served {
+            self.services.entry(sibling).or_default().siblings.insert(service);
+        }
+    }
+
+    fn add_traffic(&mut self, from: &'a ClusterName, traffic: &'a Traffic) {
+        for (key, counts) in traffic.flows().filter(|(_, counts)| counts.total() > 0) {
+            if key.caller == OTHER {
+                self.with_unnamed_flows.insert(from);
+            }
+            let Some(facts) = self.sites.get_mut(&Site { service: key.service, cluster: from }) else { continue };
+            facts.callers.push((key.caller, counts.total() as f64 * traffic.per_second()));
+            // A call that no cluster takes today is nothing that a standby could lack.
+            if !key.cluster.is_empty()
+                && let Some(caller) = self.services.get_mut(key.caller)
+            {
+                caller.callees.insert(key.service);
+            }
+        }
+    }
+
+    fn add_load(&mut self, route: Route<'a>) {
+        let site = Site { service: &route.entry.service, cluster: route.from };
+        let rate = self.rate(site);
+        if rate > 0.0 {
+            self.routes_through.entry(route.from).or_default().push(site);
+        }
+        // Requests beyond a limit reach clusters that have no traffic of their own.
+        let may_overflow = rate > 0.0 && route.has_limit();
+        for (name, place) in route.places().filter(|(_, place)| may_overflow || place.left || place.traffic > 0.0) {
+            let Some(cluster) = self.member(name) else { continue };
+            self.routes_through.entry(cluster).or_default().push(site);
+            self.sites.entry(Site { cluster, ..site }).or_default().served += rate * f64::from(place.traffic);
+        }
+    }
+
+    fn add_finding(&mut self, by: &'a ClusterName, finding: &'a Finding) {
+        let Some(service) = self.service(&finding.service) else { return };
+        let standby = Site { service, cluster: &finding.cluster };
+        self.findings.entry(service).or_default().push(Reported { by, standby, finding });
+        for cluster in &finding.condition.without {
+            self.reliant.entry(cluster).or_default().insert(service);
+        }
+    }
+
+    pub(super) fn member(&self, name: &str) -> Option<&'a ClusterName> {
+        self.members.get(name).copied()
+    }
+
+    /// Returns the name of a service that the model has.
+    pub(super) fn service(&self, name: &ServiceName) -> Option<&'a str> {
+        self.services.get_key_value(name.to_string().as_str()).map(|(name, _)| *name)
+    }
+
+    pub(super) fn site(&self, service: &str, cluster: &str) -> Option<Site<'a>> {
+        Some(Site { service: self.services.get_key_value(service)?.0, cluster: self.member(cluster)? })
+    }
+
+    /// Returns the sites that have a route.
+    pub(super) fn sites(&self) -> impl Iterator<Item = Site<'a>> {
+        self.sites.iter().filter(|(_, facts)| facts.route.is_some()).map(|(site, _)| *site)
+    }
+
+    pub(super) fn route(&self, site: Site<'a>) -> Option<Route<'a>> {
+        self.sites.get(&site)?.route
+    }
+
+    pub(super) fn callers(&self, route: Site<'a>) -> &[(&'a str, f64)] {
+        self.sites.get(&route).map_or(&[], |facts| &facts.callers)
+    }
+
+    pub(super) fn rate(&self, route: Site<'a>) -> f64 {
+        self.callers(route).iter().fold(0.0, |sum, (_, rate)| sum + rate)
+    }
+
+    pub(super) fn served(&self, pods: Site<'a>) -> f64 {
+        self.sites.get(&pods).map_or(0.0, |facts| facts.served)
+    }
+
+    /// Returns true if a route was used within the last week.
+    pub(super) fn is_used(&self, route: Site<'a>) -> bool {
+        self.rate(route) > 0.0
+            || self.state.rehearsal(route.cluster).is_some_and(|own| own.dependencies.has_called(route.service))
+    }
+
+    pub(super) fn is_single_active(&self, service: &str) -> bool {
+        self.single_active.contains(service)
+    }
+
+    pub(super) fn routes_of(&self, service: &str) -> impl Iterator<Item = Site<'a>> {
+        let facts = self.services.get_key_value(service).into_iter();
+        facts.flat_map(|(service, facts)| facts.importers.iter().map(|cluster| Site { service, cluster }))
+    }
+
+    pub(super) fn routes_through(&self, cluster: &ClusterName) -> &[Site<'a>] {
+        self.routes_through.get(cluster).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn exporters(&self, service: &str) -> &[(&'a ClusterName, &'a Entry)] {
+        self.services.get(service).map_or(&[], |facts| &facts.exporters)
+    }
+
+    /// Returns the services that a cluster exports, and has ready endpoints for.
+    pub(crate) fn exports_of(&self, cluster: &ClusterName) -> impl Iterator<Item = &'a Entry> {
+        let entries = self.state.current(cluster).into_iter().flat_map(|summary| &summary.catalog.entries);
+        let exports = entries.filter(|entry| entry.healthy > 0 && !entry.exported_to.is_empty());
+        exports.filter(|entry| self.services.contains_key(entry.service.as_str()))
+    }
+
+    pub(super) fn callees(&self, service: &str) -> impl Iterator<Item = &'a str> {
+        self.services.get(service).into_iter().flat_map(|facts| facts.callees.iter().copied())
+    }
+
+    pub(super) fn siblings(&self, service: &str) -> impl Iterator<Item = &'a str> {
+        self.services.get(service).into_iter().flat_map(|facts| facts.siblings.iter().copied())
+    }
+
+    /// Returns the routes that pods would use. A cluster that has rehearsed their service knows that best, because it
+    /// knows the rare calls and its own configuration.
+    pub(super) fn needs(&self, pods: Site<'a>) -> Vec<Site<'a>> {
+        let rehearsed = self.state.rehearsal(pods.cluster).and_then(|own| own.dependencies.of(pods.service));
+        let services = rehearsed.unwrap_or_else(|| {
+            self.siblings(pods.service).chain([pods.service]).flat_map(|service| self.callees(service)).collect()
+        });
+        services.into_iter().filter_map(|service| self.site(service, pods.cluster.as_str())).collect()
+    }
+
+    pub(super) fn findings(&self, service: &str) -> &[Reported<'a>] {
+        self.findings.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn reliant_on(&self, cluster: &ClusterName) -> impl Iterator<Item = &'a str> {
+        self.reliant.get(cluster).into_iter().flatten().copied()
+    }
+}

@@ -1,0 +1,228 @@
+//! Visitors do not fail with a cluster. A load balancer or DNS leads them to the nearest ingress that can serve their
+//! host.
+
+use std::collections::BTreeMap;
+
+use isthmus_mesh::{
+    name::ClusterName,
+    public_host::{Obstacle, PublicHost, PublicHosts},
+    readiness::Kind,
+};
+
+use super::{
+    assumptions::Assumptions,
+    model::{Model, Site},
+    report::{kind_name, loss},
+};
+use crate::{
+    api::{MovedVisitors, ReadinessFinding, ReadinessState},
+    ingress::{self, Takeover},
+    rates::round,
+    words::{clip, list},
+};
+
+/// The length of a name in DNS.
+const MAX_HOST: usize = 253;
+/// A host without a known rate counts with this one, so that it gets the requests for which no other host accounts.
+const MIN_RATE: f64 = 1e-6;
+
+/// Requests of visitors that leave the route of one ingress, and take that of another.
+pub(super) struct Transfer<'a> {
+    pub(super) from: Site<'a>,
+    pub(super) to: Site<'a>,
+    pub(super) rate: f64,
+}
+
+#[derive(Default)]
+pub(super) struct Visitors<'a> {
+    pub(super) transfers: Vec<Transfer<'a>>,
+    pub(super) moved: Vec<MovedVisitors>,
+    pub(super) findings: Vec<ReadinessFinding>,
+}
+
+/// A host of a cluster that is out.
+struct Departure<'a> {
+    cluster: &'a ClusterName,
+    host: &'a PublicHost,
+    /// The requests a second of its visitors, by service.
+    rates: Vec<(&'a str, f64)>,
+}
+
+impl<'a> Visitors<'a> {
+    pub(super) fn new(model: &Model<'a>, assumed: &Assumptions) -> Self {
+        let mut visitors = Self::default();
+        // The evacuation of one service withdraws no ingress.
+        let is_out = |name: &ClusterName| {
+            assumed.down.contains(name) || assumed.service.is_none() && assumed.drained.contains(name)
+        };
+        for cluster in model.state.names().filter(|name| is_out(name)) {
+            visitors.findings.extend(unknown_hosts(model, cluster));
+            let mut others = nearest_first(model, cluster);
+            others.retain(|other| !is_out(other));
+            for departure in departures(model, cluster) {
+                let answers = others.iter().map(|other| {
+                    (*other, model.hosts.get(other).map_or(Takeover::Unknown, |hosts| hosts.takes(departure.host)))
+                });
+                match answers.clone().find(|(_, answer)| matches!(answer, Takeover::Yes(_))) {
+                    Some((other, Takeover::Yes(host))) => visitors.add_move(model, &departure, other, host),
+                    // A drained ingress passes on the visitors that still come.
+                    _ if !assumed.down.contains(cluster) => {}
+                    _ => visitors.add_loss(model, &departure, &answers.collect::<Vec<_>>()),
+                }
+            }
+        }
+        visitors
+    }
+
+    fn add_move(&mut self, model: &Model<'a>, departure: &Departure<'a>, cluster: &'a ClusterName, host: &PublicHost) {
+        let there: Vec<_> = host.services.iter().filter_map(|name| model.service(name)).collect();
+        let is_regional = |service: &&str| departure.rates.iter().all(|(here, _)| here != service);
+        for &(service, rate) in &departure.rates {
+            // The other ingress may lead the host to a service of its own region instead.
+            let target = if there.contains(&service) { Some(service) } else { there.iter().copied().find(is_regional) };
+            let from = Site { service, cluster: departure.cluster };
+            match target {
+                Some(service) => self.transfers.push(Transfer { from, to: Site { service, cluster }, rate }),
+                None => self.findings.extend(missing_route(model, departure, Site { service, cluster }, rate)),
+            }
+        }
+        self.moved.push(MovedVisitors {
+            host: clip(&departure.host.name, MAX_HOST),
+            from: departure.cluster.to_string(),
+            to: cluster.to_string(),
+            rps: round(departure.rates.iter().fold(0.0, |sum, (_, rate)| sum + rate)),
+        });
+    }
+
+    /// A host that leads to no exported service belongs to its cluster, and is no loss.
+    fn add_loss(&mut self, model: &Model<'a>, departure: &Departure<'a>, answers: &[(&ClusterName, Takeover<'_>)]) {
+        for &(service, rate) in departure.rates.iter().filter(|(service, _)| !model.exporters(service).is_empty()) {
+            self.findings.push(departure.complete(lost_host(model, departure, service, answers), rate));
+        }
+    }
+}
+
+impl Departure<'_> {
+    fn complete(&self, mut finding: ReadinessFinding, rate: f64) -> ReadinessFinding {
+        if finding.object.is_empty() {
+            finding.object = self.host.routes.first().cloned().unwrap_or_default();
+        }
+        ReadinessFinding {
+            caller: self.host.ingress.clone(),
+            call: self.host.name.clone(),
+            rps: Some(round(rate)).filter(|rate| *rate > 0.0),
+            accepted: self.host.accepted.clone(),
+            ..finding
+        }
+    }
+}
+
+fn nearest_first<'a>(model: &Model<'a>, cluster: &ClusterName) -> Vec<&'a ClusterName> {
+    let status = model.state.current(cluster).map(|summary| &summary.status);
+    let members = &model.state.membership.members;
+    let region = members.iter().find(|member| member.name == *cluster).map(|member| &member.region);
+    let mut others: Vec<_> = members.iter().filter(|member| !model.state.is_offline(&member.name)).collect();
+    others.sort_by_cached_key(|other| {
+        let round_trip = status.and_then(|status| status.peers.get(&other.name)?.link.rtt_ms);
+        // Steps of 10 ms keep the order steady while the round trips jitter.
+        let distance = round_trip.map_or(u64::MAX, |ms| ms as u64 / 10);
+        (model.state.is_drained(&other.name), Some(&other.region) != region, distance)
+    });
+    others.into_iter().map(|member| &member.name).collect()
+}
+
+/// Returns the hosts that a cluster serves. The requests of an ingress to a service are divided among its hosts by their
+/// rates.
+fn departures<'a>(model: &Model<'a>, cluster: &'a ClusterName) -> Vec<Departure<'a>> {
+    let hosts = || served_hosts(model, cluster);
+    let services = |host: &'a PublicHost| host.services.iter().filter_map(|name| model.service(name));
+    let mut totals = BTreeMap::<[&str; 2], f64>::new();
+    for host in hosts() {
+        services(host)
+            .for_each(|service| *totals.entry([&host.ingress, service]).or_default() += host.rate.max(MIN_RATE));
+    }
+    let rate = |host: &PublicHost, service: &'a str| {
+        let flows = model.callers(Site { service, cluster }).iter().filter(|(caller, _)| *caller == host.ingress);
+        let part = totals.get(&[host.ingress.as_str(), service]).map_or(0.0, |total| host.rate.max(MIN_RATE) / total);
+        (service, flows.fold(0.0, |sum, (_, rate)| sum + rate) * part)
+    };
+    hosts()
+        .map(|host| Departure { cluster, host, rates: services(host).map(|one| rate(host, one)).collect() })
+        .collect()
+}
+
+fn served_hosts<'a>(model: &Model<'a>, cluster: &ClusterName) -> impl Iterator<Item = &'a PublicHost> {
+    let hosts = model.state.annexes(cluster).into_iter().flat_map(|annexes| &annexes.public_hosts.hosts);
+    hosts.filter(|host| host.obstacle.is_none())
+}
+
+fn unknown_hosts(model: &Model<'_>, cluster: &ClusterName) -> Option<ReadinessFinding> {
+    // A cluster without a rehearsal is unchecked as a whole.
+    model.state.rehearsal(cluster)?;
+    (!model.state.annexes(cluster)?.public_hosts.is_complete).then(|| ReadinessFinding {
+        state: ReadinessState::Unchecked,
+        kind: kind_name(Kind::Ingress),
+        cluster: Some(cluster.to_string()),
+        text: format!("not all public hosts of {cluster} are known"),
+        remedy: format!(
+            "try again in a few seconds, and upgrade older ingresses; a cluster reports at most {} hosts",
+            PublicHosts::MAX_HOSTS
+        ),
+        ..ReadinessFinding::default()
+    })
+}
+
+/// Summaries have no paths, so it is not known what the other ingress would do with these requests.
+fn missing_route(model: &Model<'_>, departure: &Departure<'_>, route: Site<'_>, rate: f64) -> Option<ReadinessFinding> {
+    let Site { service, cluster } = route;
+    let name = &departure.host.name;
+    model.exporters(service).first()?;
+    let text =
+        format!("the ingress of {cluster} has no route from {name} to {service}, which {} has", departure.cluster);
+    let finding = ReadinessFinding {
+        state: ReadinessState::Unchecked,
+        cluster: Some(cluster.to_string()),
+        remedy: format!("compare the routes of {name} in the two clusters"),
+        ..loss(&kind_name(Kind::Route), service, text)
+    };
+    Some(departure.complete(finding, rate))
+}
+
+fn lost_host(
+    model: &Model<'_>,
+    departure: &Departure<'_>,
+    service: &str,
+    answers: &[(&ClusterName, Takeover<'_>)],
+) -> ReadinessFinding {
+    let name = &departure.host.name;
+    let fact = format!("no other ingress could serve {name}, which leads to {service} in {}", departure.cluster);
+    let mut finding = loss(&kind_name(Kind::Ingress), service, fact);
+    let accept = "or accept the loss with the annotation isthmus.dev/accept-loss on its route";
+    let unknown = answers.iter().filter(|(_, answer)| matches!(answer, Takeover::Unknown));
+    let unknown = list(unknown.map(|(cluster, _)| cluster.as_str()));
+    let failing = answers.iter().find(|(_, answer)| matches!(answer, Takeover::Cannot(..)));
+    // An ingress that has another host of the service is meant to be its standby.
+    let publishes = |cluster| {
+        served_hosts(model, cluster).flat_map(|host| &host.services).any(|one| model.service(one) == Some(service))
+    };
+    if let Some((cluster, Takeover::Cannot(host, obstacle))) = failing {
+        finding.text.push_str(&format!(": in {cluster}, {}", obstacle.reason()));
+        finding.cluster = Some(cluster.to_string());
+        finding.remedy = ingress::remedy(cluster.as_str(), host, *obstacle);
+        if (Obstacle::CertificateMissing..=Obstacle::CertificateExpired).contains(obstacle) {
+            finding.kind = kind_name(Kind::Certificate);
+            finding.object.clone_from(&host.credential);
+        }
+    } else if !unknown.is_empty() {
+        finding.state = ReadinessState::Unchecked;
+        finding.text = format!("it is not known whether {unknown} could serve {name}, which leads to {service}");
+    } else if let Some((cluster, _)) = answers.iter().find(|(cluster, _)| publishes(cluster)) {
+        finding.text.push_str(&format!(": the ingress of {cluster} lacks that host"));
+        finding.cluster = Some(cluster.to_string());
+        finding.remedy = format!("apply its Gateway and its routes in {cluster}, {accept}");
+    } else {
+        finding.kind = ReadinessFinding::NO_INGRESS.into();
+        finding.remedy = format!("apply its Gateway and its routes in a further cluster, {accept}");
+    }
+    finding
+}
