@@ -1,6 +1,6 @@
 //! Stops drills that do harm. Each cluster stops a drill for itself if more requests to a service fail than before, if
 //! more are denied or rejected, if a service misses an objective, or if no cluster can serve a service any more. So no
-//! operator has to watch a drill.
+//! operator has to watch a drill. The drills of one command, such as those of a region, stop together.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,6 +17,9 @@ use crate::failover::history::History;
 
 /// Requests that fail in this time after the start of a drill may have been sent before it, and do not count.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+/// A command starts all its drills within this time, in milliseconds.
+const START_WINDOW_MS: u64 = 5_000;
 
 /// The state of a service before a drill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,20 +81,31 @@ pub trait Traffic {
 impl Operations {
     /// Stops the drills that do harm. Returns true if there were any.
     pub(super) fn abort_failing_drills(&mut self, inputs: &RefreshInputs<'_>, history: &mut History) -> bool {
+        let has_aborted = self.abort_drills(inputs, history, |operations, key, drill| {
+            let unknown = Baselines::new();
+            let baselines = operations.saved.baselines.get(key).unwrap_or(&unknown);
+            let rejected = operations.saved.rejected_before.get(key);
+            abort_reason(inputs.traffic, drill.operation.action.cluster(), drill, baselines, rejected)
+        });
+        // This runs even if no drill has just stopped, because the drills of a command arrive one by one.
+        has_aborted | self.abort_drills(inputs, history, |operations, _, drill| operations.reason_of_group(drill))
+    }
+
+    /// Stops each running drill for which there is a reason. Returns true if there were any.
+    fn abort_drills(
+        &mut self,
+        inputs: &RefreshInputs<'_>,
+        history: &mut History,
+        find_reason: impl Fn(&Self, &str, &TrackedOperation) -> Option<String>,
+    ) -> bool {
         let mut aborted = vec![];
         for (key, tracked) in &self.tracked {
-            let Action::Drill { cluster } = &tracked.operation.action else { continue };
-            let is_running = tracked.applies_here
+            let is_running = matches!(tracked.operation.action, Action::Drill { .. })
+                && tracked.applies_here
                 && !self.saved.aborted.contains_key(key)
                 && !self.saved.expired.contains(key)
                 && tracked.elapsed(inputs.at.now) < tracked.operation.duration;
-            if !is_running {
-                continue;
-            }
-            let unknown = Baselines::new();
-            let baselines = self.saved.baselines.get(key).unwrap_or(&unknown);
-            let rejected = self.saved.rejected_before.get(key);
-            if let Some(reason) = abort_reason(inputs.traffic, cluster, tracked, baselines, rejected) {
+            if is_running && let Some(reason) = find_reason(self, key, tracked) {
                 history.add(to_history(tracked, &OperationEvent::Aborted(&reason), inputs.at.unix_ms));
                 aborted.push((key.clone(), reason));
             }
@@ -100,6 +114,21 @@ impl Operations {
         self.saved.aborted.extend(aborted);
         has_aborted
     }
+
+    /// Returns the reason for which another drill of the same command was stopped.
+    fn reason_of_group(&self, drill: &TrackedOperation) -> Option<String> {
+        let is_in_group = |key: &str| self.tracked.get(key).is_some_and(|other| were_started_together(drill, other));
+        self.saved.aborted.iter().find(|(key, _)| is_in_group(key)).map(|(_, reason)| reason.clone())
+    }
+}
+
+/// An operation names one cluster and no group, so that all releases can read it. What drills share shows their group.
+fn were_started_together(first: &TrackedOperation, second: &TrackedOperation) -> bool {
+    first.origin == second.origin
+        && first.operation.author == second.operation.author
+        && first.operation.reason == second.operation.reason
+        && first.operation.duration == second.operation.duration
+        && first.operation.created_ms.abs_diff(second.operation.created_ms) <= START_WINDOW_MS
 }
 
 /// Returns the reason to stop a drill, from the first service that has one.

@@ -83,8 +83,8 @@ impl Traffic for FakeTraffic {
         !*self.unroutable.borrow()
     }
 
-    fn depends_on(&self, _: &ServiceName, _: &ClusterName) -> bool {
-        self.only_eu_serves
+    fn depends_on(&self, _: &ServiceName, cluster: &ClusterName) -> bool {
+        self.only_eu_serves && *cluster == name("eu")
     }
 }
 
@@ -293,6 +293,19 @@ fn a_drill_is_aborted_when_slow_requests_miss_an_objective() {
         control.last_event().reason,
         "a/b: the burn rate of the objective \"99 % within 50ms\" is 30.0, 0.1 before the drill"
     );
+}
+
+#[test]
+fn the_drills_of_one_command_stop_together() {
+    let mut control = VirtualControl::new();
+    control.traffic.only_eu_serves = true;
+    for (cluster, created_ms) in [("us", 1), ("eu", 2), ("east", 900), ("stranger", 60_000)] {
+        let action = Action::Drill { cluster: name(cluster) };
+        control.operations.add(Operation { name: action.operation_name(), action, created_ms, ..drill(300) });
+        control.refresh(true);
+    }
+    let running = control.operations.list(control.at.now).filter(|active| active.aborted.is_none());
+    assert_eq!(running.map(|active| active.operation.name.as_str()).collect::<Vec<_>>(), ["drill-stranger"]);
 }
 
 #[test]
