@@ -7,6 +7,7 @@
 //! | `assets`, `encoding` | the page, which is built into the program; compression |
 //! | `views`, `stream` | the answers to GET, and their changes as server-sent events |
 //! | `actions`, `operations`, `trace` | the routes that act, and what they do |
+//! | `preview` | the forecast for an operation, which may refuse a drill |
 //! | `calls` | carries out an action in the replica or cluster that can |
 //! | [`refusal`] | errors |
 
@@ -16,6 +17,7 @@ mod assets;
 mod calls;
 mod encoding;
 mod operations;
+mod preview;
 mod stream;
 mod trace;
 mod views;
@@ -69,7 +71,7 @@ impl Dashboard {
     ) -> Result<Router, Error> {
         let Self { observer, reconciler, exchange, access } = self;
         let (common, is_in_pod) = (&config.common, config.kubernetes.is_some());
-        let calls = Calls { cluster: common.cluster.clone(), reconciler, exchange };
+        let calls = Calls { cluster: common.cluster.clone(), reconciler, exchange, rehearsal: observer.rehearsal.clone() };
         tasks.spawn(calls.clone().serve(drain.clone()));
         let views = views::routes(observer.clone());
         let api = views

@@ -10,8 +10,8 @@ use axum::{
     routing::{delete, get, post},
 };
 use isthmus_dashboard::api::{
-    Cancellation, OperationCancelled, OperationRequest, OperationStarted, Permission, Permissions, Session,
-    TokenRevoked, Trace, TraceRequest,
+    Cancellation, OperationCancelled, OperationKind, OperationStarted, Permission, Permissions, Session, TokenRevoked,
+    Trace, TraceRequest,
 };
 use isthmus_mesh::name::ClusterName;
 use isthmus_wire::federation::RevokeTokenRequest;
@@ -21,7 +21,7 @@ use super::{
     access::Access,
     calls::{Call, Calls},
     guard::read_body,
-    operations,
+    operations, preview,
     refusal::Refusal,
     trace::Target,
 };
@@ -79,11 +79,20 @@ async fn session(actions: Shared, head: Parts) -> Json<Session> {
 }
 
 async fn start(actions: Shared, head: Parts, body: Body) -> Answer<OperationStarted> {
-    let request: OperationRequest = parse(body).await?;
+    let operations::StartBody { request, force } = parse(body).await?;
     let by = actions.author(&head, operations::permission(request.kind)).await?;
-    let call = Call::Start(operations::start_request(request, by.clone())?);
-    let Started { name: id, uncommitted: local, applies_to, not_applied_to, warnings, .. } =
-        actions.calls.call(&call).await?;
+    let is_checked = request.kind == OperationKind::Drill && !force;
+    let request = operations::start_request(request, by.clone())?;
+    let action = request.action.clone();
+    let call = Call::Start(request);
+    let (findings, started) = if is_checked {
+        let findings = preview::check_drill(&actions.observer, &action).await?;
+        (findings, actions.calls.call(&call).await)
+    } else {
+        tokio::join!(preview::warnings(&actions.observer, &action), actions.calls.call(&call))
+    };
+    let Started { name: id, uncommitted: local, applies_to, not_applied_to, mut warnings, .. } = started?;
+    warnings.extend(findings);
     actions.observer.refresh().await;
     Ok(Json(OperationStarted {
         id,

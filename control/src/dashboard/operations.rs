@@ -4,12 +4,37 @@ use std::time::Duration;
 
 use isthmus_dashboard::api::{OperationKind, OperationRequest};
 use isthmus_mesh::statement::operation::Action;
+use serde::{Deserialize, de::Error};
+use serde_json::{Map, Value};
 
 use super::refusal::Refusal;
 use crate::api::StartRequest;
 
 const DEFAULT_RAMP: Duration = Duration::from_secs(60);
 const DEFAULT_DRILL: Duration = Duration::from_secs(300);
+
+/// The body of `POST operations`.
+#[derive(Deserialize)]
+#[serde(try_from = "Map<String, Value>")]
+pub(super) struct StartBody {
+    pub(super) request: OperationRequest,
+    /// True if a drill starts even into a known loss.
+    pub(super) force: bool,
+}
+
+/// The released request cannot gain a field, and `#[serde(flatten)]` would let it accept unknown fields.
+impl TryFrom<Map<String, Value>> for StartBody {
+    type Error = serde_json::Error;
+
+    fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {
+        let force = fields.remove("force").map_or(Ok(false), serde_json::from_value)?;
+        let request: OperationRequest = serde_json::from_value(fields.into())?;
+        if force && request.kind != OperationKind::Drill {
+            return Err(Error::custom("only a drill takes `force`, because the forecast refuses no other operation"));
+        }
+        Ok(Self { request, force })
+    }
+}
 
 /// Returns the subresource of `dashboard` on which RBAC grants an operation.
 pub(super) fn permission(kind: OperationKind) -> &'static str {
