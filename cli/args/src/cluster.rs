@@ -24,9 +24,9 @@ pub enum ClusterCommand {
     /// It is a service of the demo or a program of your own, and stays ready. The fault affects HTTP and gRPC, and for
     /// your programs also TCP. It lasts until `none` or until the workload is restarted.
     Fault(FaultArgs),
-    /// Move traffic away from a cluster or a zone, for example before maintenance; expires after --for.
+    /// Move traffic away from clusters, a region or a zone, for example before maintenance; expires after --for.
     Drain(DrainArgs),
-    /// End the drain or the drill of a cluster, so that traffic returns.
+    /// End the drain or the drill of clusters or a region, so that traffic returns.
     Undrain {
         /// Choose the cluster.
         #[arg(add = complete_cluster())]

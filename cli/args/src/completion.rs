@@ -19,6 +19,15 @@ pub fn complete_cluster() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| candidates(typed, cluster_names().unwrap_or_default()))
 }
 
+/// Completes the name of a cluster, or `region:` and the name of a region.
+pub fn complete_cluster_or_region() -> ArgValueCompleter {
+    ArgValueCompleter::new(|typed: &OsStr| {
+        let clusters = load_plan().into_iter().flat_map(|plan| plan.clusters);
+        let names = clusters.flat_map(|cluster| [cluster.name.to_string(), format!("region:{}", cluster.region)]);
+        candidates(typed, names.collect())
+    })
+}
+
 /// Completes the name of a service.
 pub fn complete_service() -> ArgValueCompleter {
     ArgValueCompleter::new(|typed: &OsStr| candidates(typed, service_names().unwrap_or_default()))

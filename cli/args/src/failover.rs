@@ -1,5 +1,8 @@
 //! `isthmus failover`, `isthmus service`, and options that they share with other commands.
 
+pub mod cluster_selector;
+pub mod options;
+
 use std::{net::SocketAddr, time::Duration};
 
 use clap::{Args, Subcommand};
@@ -99,20 +102,21 @@ pub enum FailoverCommand {
     Operations(QueryArgs),
     /// List past failovers and operations, the oldest first.
     History(QueryArgs),
-    /// Predict where traffic would go, and each cluster's load, if clusters failed or were drained.
+    /// Predict what would fail or be unprotected if clusters failed or were drained, and where traffic would go.
     ///
-    /// Changes nothing.
+    /// Without --down and --drained, it tries the loss of each cluster and each region. Changes nothing.
     Simulate {
         #[command(flatten)]
         scenario: ScenarioArgs,
-        /// Exit with 1 if a service would become unavailable, requests would be rejected, or a cluster would be overloaded.
+        /// Exit with 1 if requests would fail, a service would be overloaded or unprotected, or something was not checked.
         #[arg(long)]
         fail_on_loss: bool,
         #[command(flatten)]
         query: QueryArgs,
     },
-    /// Test the failure of a cluster: drain it at once, watch error rates, and print a report.
+    /// Test the failure of clusters or a region: drain them at once, watch error rates, and print a report.
     ///
+    /// It does not start if `isthmus failover simulate --drained` predicts a loss.
     /// Traffic returns when error rates rise, at Ctrl-C, after --for, or with `isthmus cluster undrain`.
     /// Exits with 1 unless other clusters have served all traffic as well as before. So a drill needs traffic to pass.
     Drill {
@@ -134,12 +138,11 @@ pub enum FailoverCommand {
 }
 
 #[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
 pub struct ScenarioArgs {
-    /// Assume that these clusters have failed, with their clients; separate them with commas.
+    /// Assume that these clusters have failed, with their clients; separate them with commas, or write region:NAME.
     #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
     pub down: Vec<ClusterName>,
-    /// Assume that these clusters are drained; their clients keep running and call other clusters.
+    /// Assume that these clusters or regions are drained; their clients keep running and call other clusters.
     #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
     pub drained: Vec<ClusterName>,
 }

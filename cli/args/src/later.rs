@@ -6,6 +6,7 @@ use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use crate::{
     ContextArgs, LogsArgs, RunOptions, StateDirArg, UpOptions,
     expose::options::{ExposeOptions, ForwardOptions},
+    failover::options::FailoverOptions,
     host::LaterHostCommand,
     switchover::SwitchoverOptions,
 };
@@ -56,6 +57,7 @@ impl LaterCli {
 #[non_exhaustive]
 pub struct LaterOptions {
     pub expose: ExposeOptions,
+    pub failover: FailoverOptions,
     pub forward: ForwardOptions,
     pub run: RunOptions,
     pub switchover: SwitchoverOptions,
@@ -70,11 +72,14 @@ impl LaterOptions {
     pub fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let switchover = matches.subcommand_matches("switchover").map(SwitchoverOptions::from_arg_matches);
         let expose = matches.subcommand_matches("expose").map(ExposeOptions::from_matches);
+        let failover = matches.subcommand_matches("failover").or(matches.subcommand_matches("cluster"));
+        let failover = failover.map(FailoverOptions::from_matches);
         let forward = matches.subcommand_matches("forward").map(ForwardOptions::from_arg_matches);
         let run = matches.subcommand_matches("run").map(RunOptions::from_arg_matches);
         let up = matches.subcommand_matches("up").map(UpOptions::from_arg_matches);
         Ok(Self {
             expose: expose.transpose()?.unwrap_or_default(),
+            failover: failover.transpose()?.unwrap_or_default(),
             forward: forward.transpose()?.unwrap_or_default(),
             run: run.transpose()?.unwrap_or_default(),
             switchover: switchover.transpose()?.unwrap_or_default(),
@@ -90,6 +95,7 @@ impl LaterOptions {
     /// Adds its later options to a command below `isthmus`.
     pub(crate) fn add_to(command: clap::Command) -> clap::Command {
         match command.get_name() {
+            "cluster" | "failover" => command.mut_subcommands(FailoverOptions::add_to),
             "expose" => ExposeOptions::add_to(command),
             "forward" => ForwardOptions::augment_args(command),
             "host" => LaterHostCommand::augment_subcommands(command),
@@ -115,5 +121,18 @@ mod tests {
         assert!(!parse("isthmus switchover db.shop").unwrap().change_mesh());
         assert!(!parse("isthmus status").unwrap().change_mesh());
         parse("isthmus switchover db.shop --end --to west").unwrap_err();
+    }
+
+    #[test]
+    fn clusters_and_regions_are_separated_by_spaces_or_commas() {
+        let expected = ["a", "region:EU_1", "b"].map(|text| text.parse::<crate::ClusterSelector>().unwrap());
+        for command in ["cluster drain", "cluster undrain", "failover drill --force"] {
+            assert_eq!(parse(&format!("isthmus {command} a,region:EU_1 b")).unwrap().failover.clusters, expected);
+            for invalid in ["region:", "zone:a", "a,,b", "--reason=none"] {
+                parse(&format!("isthmus {command} {invalid}")).unwrap_err();
+            }
+        }
+        assert_eq!(parse("isthmus failover simulate --down a,region:EU_1 --down b").unwrap().failover.down, expected);
+        assert!(parse("isthmus failover simulate").unwrap().failover.down.is_empty());
     }
 }

@@ -62,7 +62,7 @@ pub use expose::{
 };
 pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
-    ServicesArgs,
+    ServicesArgs, cluster_selector::ClusterSelector, options::FailoverOptions,
 };
 pub use federation::{FederationCommand, MemberSelector, MembersCommand, TakeOverArgs, TokenCommand};
 pub use global::ContextArgs;

@@ -104,9 +104,11 @@ async fn dispatch(
         Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
         Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
         Command::Traffic(args) => dashboard::costs::run(&MeshTarget::resolve(contexts, state)?, &args).await,
-        Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command, later).await,
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Failover(command) => {
+            failover::run(&MeshTarget::resolve(contexts, state)?, command, &later.failover).await
+        }
         Command::Switchover(args) => {
             switchover::run(&MeshTarget::resolve(contexts, state)?, &args, &later.switchover).await
         }
@@ -149,7 +151,7 @@ async fn dispatch(
     }
 }
 
-async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> anyhow::Result<()> {
+async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand, later: &LaterOptions) -> anyhow::Result<()> {
     match command {
         ClusterCommand::List(query) => listing::run(target, ListCommand::Clusters(query)).await,
         ClusterCommand::Kill(_) | ClusterCommand::Start(_) | ClusterCommand::Restart(_) | ClusterCommand::Fault(_) => {
@@ -158,8 +160,10 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> an
                 _ => Err(needs_linux()),
             }
         }
-        ClusterCommand::Drain(drain) => failover::drain(target, drain).await,
-        ClusterCommand::Undrain { cluster, zone, change } => failover::undrain(target, cluster, zone, &change).await,
+        ClusterCommand::Drain(drain) => failover::drain(target, drain, &later.failover).await,
+        ClusterCommand::Undrain { cluster, zone, change } => {
+            failover::undrain(target, cluster, zone, &change, &later.failover).await
+        }
         ClusterCommand::Eject { cluster, force, selector, .. } => {
             federation::eject(target, &cluster, force, &selector).await
         }

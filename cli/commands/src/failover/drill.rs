@@ -1,7 +1,8 @@
-//! `isthmus failover drill`: drains a cluster at once, prints each second what has moved and what fails, and reports.
+//! `isthmus failover drill`: drains clusters at once, prints each second what has moved and what fails, and reports.
 //!
+//! It does not start into a loss that the forecast knows. Each cluster has an operation of its own, and all end together.
 //! The drill stops when a cluster stops it because requests fail, when a service is left without a cluster that can
-//! serve it, or at Ctrl-C. If this command is killed, the operation expires on its own.
+//! serve it, or at Ctrl-C. If this command is killed, the operations expire on their own.
 //!
 //! | module | content |
 //! | --- | --- |
@@ -17,19 +18,23 @@ mod text;
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
+use futures_util::future::join_all;
 use isthmus_access::target::MeshTarget;
-use isthmus_api::{FailoverRow, OperationRow, StartRequest, Started};
-use isthmus_args::QueryArgs;
+use isthmus_api::{FailoverRow, OperationRow, StartRequest};
+use isthmus_args::{ClusterSelector, QueryArgs};
 use isthmus_dashboard::api::overview::Problem;
-use isthmus_mesh::{name::ClusterName, statement::operation::Action};
+use isthmus_mesh::statement::operation::Action;
 use isthmus_output::{stdout, time_format::format_time_from_now};
 use tokio::time::Instant;
 
 use self::{monitor::DrillMonitor, report::DrillEnd};
 use super::{
     control_planes::{ControlPlane, ControlPlanes, Responses},
-    operations,
+    forecast,
+    operations::{self, Batch, StartedOperation},
+    preview::Preview,
+    regions::{self, Clusters, Topology},
 };
 use crate::{dashboard::headline, shutdown::ShutdownSignal};
 
@@ -41,53 +46,65 @@ const SLOW_POLL: Duration = Duration::from_secs(1);
 /// The options of the command.
 #[derive(Clone, Debug)]
 pub struct DrillRequest {
-    /// The cluster to drain.
-    pub cluster: ClusterName,
+    /// The clusters to drain.
+    pub clusters: Vec<ClusterSelector>,
     /// The duration of the drill.
     pub duration: Duration,
     /// True if open connections are closed.
     pub close_connections: bool,
     /// The reason, for the history.
     pub reason: String,
+    /// True if it starts even into a known loss.
+    pub force: bool,
 }
 
 /// # Errors
 /// If the drill cannot be started, or [has not passed](report::Report::failure).
 pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) -> Result<()> {
-    // Signals are handled from the start: the process must not end between starting the drill and cancelling it.
-    let mut shutdown = ShutdownSignal::listen()?;
     let controls = ControlPlanes::select(target, &query.selector).await?;
-    let controls = operations::in_preference_order(target, controls, &query.selector, &request.cluster).await;
+    let clusters = Topology::query(&controls).await?.expand(&request.clusters, None, query.output)?;
+    let actions: Vec<_> = clusters.iter().cloned().map(|cluster| Action::Drill { cluster }).collect();
     // `--at` selects where the drill is started. All clusters are observed.
     let observed = ControlPlanes::all(target, &query.selector).await?;
-    let mut monitor = DrillMonitor::new(&request.cluster, &query_failover(&observed).await?.by_cluster);
-    let start = StartRequest {
-        action: Action::Drill { cluster: request.cluster.clone() },
+    let forecast = Preview::query(&observed, &actions, forecast::TIMEOUT).await;
+    let prints_progress = query.output.is_table();
+    let findings = forecast.text();
+    if prints_progress && !findings.is_empty() {
+        stdout::write_line(findings.trim_start());
+    }
+    if !request.force {
+        refuse_known_loss(&clusters, &forecast, query)?;
+    }
+    let start = |action| StartRequest {
+        action,
         duration: Some(request.duration),
         author: operations::current_user(),
         reason: request.reason.clone(),
         close_connections: request.close_connections,
     };
+    let batch = Batch::prepare(target, &controls, actions.into_iter().map(start).collect()).await;
+    let mut monitor = DrillMonitor::new(&clusters, &query_failover(&observed).await?.by_cluster);
+    // From here on, the process must not end before it has cancelled the drill.
+    let mut shutdown = ShutdownSignal::listen()?;
     let requested_at = Instant::now();
-    let (control, started) = operations::send_to_first(&controls, &start).await?;
-    let prints_progress = query.output.is_table();
+    let started = batch.start().await?;
+    let control = &started.first().context("no drill was started")?.control;
     if prints_progress {
-        let expires_at = format_time_from_now(request.duration);
-        stdout::write_text(&text::started(&start, &control.cluster, &started, &expires_at));
+        stdout::write_text(&text::started(&started, &format_time_from_now(request.duration)));
     }
     let drill = Drill {
         observed: &observed,
-        control,
-        started: &started,
+        operations: &started,
         requested_at,
         started_at: Instant::now(),
         duration: request.duration,
         prints_progress,
     };
     let end = drill.run(&mut monitor, &mut shutdown).await;
-    let cancelled = operations::cancel_by_name(control, &started.name, &end.reason()).await;
+    let cancelled = drill.cancel(&end.reason()).await;
     let mut report = monitor.into_report(&control.cluster, drill.started_at.elapsed(), end);
     report.problems = new_problems(control, requested_at.elapsed()).await;
+    report.forecast = forecast;
     match prints_progress {
         true => stdout::write_text(&text::report(&report)),
         false => stdout::write_line(query.output.document(&report)?),
@@ -96,11 +113,26 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     report.failure().map_or(Ok(()), |failure| bail!(failure))
 }
 
+fn refuse_known_loss(clusters: &Clusters, forecast: &Preview, query: &QueryArgs) -> Result<()> {
+    let Some(loss) = forecast.known_loss() else { return Ok(()) };
+    let names = regions::join(clusters, ",");
+    if !query.output.is_table() {
+        let end = serde_json::json!({ "how": "refused", "why": loss });
+        let document = serde_json::json!({ "cluster": names, "clusters": clusters, "end": end, "forecast": forecast });
+        stdout::write_line(query.output.document(&document)?);
+    }
+    bail!("the drill of {names} was not started: {loss}; repair that first, or add --force")
+}
+
 /// Returns the problems that a control plane has found within this time. A drill must end even if it does not answer.
 async fn new_problems(control: &ControlPlane, within: Duration) -> Vec<Problem> {
     let Some(mesh) = headline::in_time(control).await else { return vec![] };
     let began_ms = mesh.at_ms.saturating_sub(within.as_millis() as u64);
-    mesh.summary.problems.into_iter().filter(|problem| problem.since_ms >= began_ms).collect()
+    mesh.summary
+        .problems
+        .into_iter()
+        .filter(|problem| problem.since_ms >= began_ms && !problem.kind.is_forecast())
+        .collect()
 }
 
 async fn query_failover(controls: &ControlPlanes) -> Result<Responses<Vec<FailoverRow>>> {
@@ -110,8 +142,7 @@ async fn query_failover(controls: &ControlPlanes) -> Result<Responses<Vec<Failov
 /// A drill in progress.
 struct Drill<'a> {
     observed: &'a ControlPlanes,
-    control: &'a ControlPlane,
-    started: &'a Started,
+    operations: &'a [StartedOperation],
     /// Control counts the duration from some moment between this and `started_at`, when its response arrived.
     requested_at: Instant,
     started_at: Instant,
@@ -156,16 +187,27 @@ impl Drill<'_> {
             let reason = format!("no other cluster can serve {service}");
             return Some(DrillEnd::Aborted { cluster: importer.into(), reason });
         }
-        let operations = operations.ok()?.by_cluster;
-        let is_this_drill = |row: &&OperationRow| row.name == self.started.name;
-        for (cluster, rows) in &operations {
+        let listed = operations.ok()?.by_cluster;
+        self.operations.iter().find_map(|operation| self.end_of(operation, &listed))
+    }
+
+    /// Returns how the operation for one cluster has ended, if it has.
+    fn end_of(&self, operation: &StartedOperation, listed: &[(String, Vec<OperationRow>)]) -> Option<DrillEnd> {
+        let is_this_drill = |row: &&OperationRow| row.name == operation.started.name;
+        for (cluster, rows) in listed {
             if let Some(reason) = rows.iter().filter(is_this_drill).find_map(|row| row.aborted.clone()) {
                 return Some(DrillEnd::Aborted { cluster: cluster.clone(), reason });
             }
         }
         // Only the cluster that started the drill knows for certain whether it was cancelled.
-        let (_, of_origin) = operations.iter().find(|(cluster, _)| *cluster == self.control.cluster)?;
+        let (_, of_origin) = listed.iter().find(|(cluster, _)| *cluster == operation.control.cluster)?;
         let has_ended = !of_origin.iter().any(|row| is_this_drill(&row));
         (has_ended && self.requested_at.elapsed() < self.duration).then_some(DrillEnd::Cancelled)
+    }
+
+    /// Cancels all operations, even if some cannot be cancelled.
+    async fn cancel(&self, reason: &str) -> Result<()> {
+        let all = self.operations.iter().map(|one| operations::cancel_by_name(&one.control, &one.started.name, reason));
+        join_all(all).await.into_iter().collect()
     }
 }

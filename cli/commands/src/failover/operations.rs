@@ -3,61 +3,110 @@
 //! | module | content |
 //! | --- | --- |
 //! | [`author`] | the author that an operation records |
+//! | [`batch`] | starts the operations of one command together |
 //! | [`select_control`] | selects the control plane that starts an operation |
 //! | [`mod@cancel`] | cancels an operation in the cluster that started it, or in an administering cluster |
 //! | [`text`] | what is printed after each |
 
 mod author;
+mod batch;
 mod cancel;
 mod cancellation;
 mod select_control;
 mod text;
 
-use anyhow::{Result, anyhow};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
 use isthmus_access::target::MeshTarget;
-use isthmus_api::{OperationRow, StartRequest};
+use isthmus_api::{OperationRow, StartRequest, Started};
 use isthmus_args::{ChangeArgs, OperationArgs, QueryArgs};
 use isthmus_client::admin::ErrorResponse;
 use isthmus_mesh::statement::operation::{Action, DEFAULT_DURATION};
 use isthmus_output::{stdout, table, time_format};
+use serde::Serialize;
 
 pub use author::{current_user, send as send_with_login};
-pub use cancel::{cancel, cancel_by_name, unpin};
-pub use select_control::{in_preference_order, send_to_first};
+pub use batch::{Batch, StartedOperation};
+pub use cancel::{cancel, cancel_by_name};
 
 use super::{
     active::{self, ActiveOperation, merge},
     control_planes::{ControlPlane, ControlPlanes, UnreachableControl, none_reachable, unreachable_warnings},
+    preview::Preview,
 };
 
-/// Starts an operation, and prints where it applies and how it ends.
-pub async fn start(target: &MeshTarget, action: Action, operation: OperationArgs) -> Result<()> {
-    let OperationArgs { duration, close_connections, change: ChangeArgs { reason, selector, output } } = operation;
-    let controls =
-        in_preference_order(target, ControlPlanes::select(target, &selector).await?, &selector, action.cluster()).await;
-    let request = StartRequest { action, duration, author: current_user(), reason, close_connections };
-    let (control, started) = send_to_first(&controls, &request).await?;
-    let all_controls = ControlPlanes::all(target, &selector).await?;
-    let unreachable = match all_controls.query::<Vec<OperationRow>>("/api/verbs").await {
-        Ok(responses) => responses.unreachable,
-        Err(_) => vec![],
+/// The longest time for which the end of a command waits for the forecast. Its operations do not wait at all.
+const FORECAST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What `-o json` prints after a start.
+#[derive(Serialize)]
+struct StartDocument<'a> {
+    /// Releases up to 0.4 start one operation, and have its keys at the top.
+    #[serde(flatten)]
+    first: &'a StartEntry<'a>,
+    operations: &'a [StartEntry<'a>],
+    silent: &'a [UnreachableControl],
+    forecast: &'a Preview,
+}
+
+#[derive(Serialize)]
+struct StartEntry<'a> {
+    wish: &'a StartRequest,
+    done_in: &'a str,
+    done: &'a Started,
+}
+
+/// Starts operations, and prints where they apply, how they end, and what the forecast has found.
+pub async fn start(
+    target: &MeshTarget,
+    controls: &ControlPlanes,
+    actions: &[Action],
+    arguments: &OperationArgs,
+) -> Result<()> {
+    let ChangeArgs { reason, selector, output } = &arguments.change;
+    let request = |action: &Action| StartRequest {
+        action: action.clone(),
+        duration: arguments.duration,
+        author: current_user(),
+        reason: reason.clone(),
+        close_connections: arguments.close_connections,
     };
-    if !output.is_table() {
-        let json = serde_json::json!({
-            "wish": request, "done_in": control.cluster, "done": started, "silent": unreachable,
-        });
-        stdout::write_line(output.document(&json)?);
+    let starting = async {
+        let operations = Batch::prepare(target, controls, actions.iter().map(request).collect()).await.start().await?;
+        let listed = ControlPlanes::all(target, selector).await?.query::<Vec<OperationRow>>("/api/verbs").await;
+        let unreachable = listed.map_or_else(|_| vec![], |responses| responses.unreachable);
+        if output.is_table() {
+            operations.iter().for_each(|operation| print_started(operation, &unreachable));
+        }
+        anyhow::Ok((operations, unreachable))
+    };
+    // A drain may be urgent, so the forecast runs beside the start.
+    let forecasting = async { Ok(Preview::query(controls, actions, FORECAST_TIMEOUT).await) };
+    let (forecast, (operations, unreachable)) = tokio::try_join!(forecasting, starting)?;
+    if output.is_table() {
+        stdout::write_text(&forecast.text());
     } else {
-        let expires_at = time_format::format_time_from_now(request.duration.unwrap_or(DEFAULT_DURATION));
-        stdout::write_text(&text::started(&text::StartSummary {
-            request: &request,
-            cluster: &control.cluster,
-            started: &started,
-            unreachable: &unreachable,
-            expires_at: &expires_at,
-        }));
+        let entries: Vec<_> = operations.iter().map(start_entry).collect();
+        let first = entries.first().context("no operation was started")?;
+        let document = StartDocument { first, operations: &entries, silent: &unreachable, forecast: &forecast };
+        stdout::write_line(output.document(&document)?);
     }
-    select_control::check_applies_everywhere(&control.cluster, &started, &selector)
+    operations.iter().try_for_each(|StartedOperation { request, control, started }| {
+        select_control::check_applies_everywhere(&control.cluster, started, selector)
+            .with_context(|| request.action.to_string())
+    })
+}
+
+fn start_entry(operation: &StartedOperation) -> StartEntry<'_> {
+    StartEntry { wish: &operation.request, done_in: &operation.control.cluster, done: &operation.started }
+}
+
+fn print_started(operation: &StartedOperation, unreachable: &[UnreachableControl]) {
+    let StartedOperation { request, control, started } = operation;
+    let expires_at = &time_format::format_time_from_now(request.duration.unwrap_or(DEFAULT_DURATION));
+    let summary = text::StartSummary { request, cluster: &control.cluster, started, unreachable, expires_at };
+    stdout::write_text(&text::started(&summary));
 }
 
 /// Sorts a failed request: a control plane either refused it, or did not answer.

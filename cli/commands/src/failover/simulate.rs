@@ -1,82 +1,99 @@
-//! `isthmus failover simulate`: predicts where requests go if clusters fail or are drained, from the forecasts of all
-//! control planes. It changes nothing.
+//! `isthmus failover simulate`: predicts where requests go if clusters fail or are drained, and what they meet there.
+//! Without a scenario, it does so for each cluster and each region. It changes nothing.
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`outcome`] | pure: the load of each cluster, and the requests that would be lost |
+//! | [`outcome`] | pure: the forecast of one scenario, with the load of each cluster |
 //! | [`text`] | the outcome as text |
+//! | [`matrix`] | the loss of each cluster and region as text |
+//! | [`earlier_release`] | the forecast from control planes of releases up to 0.4 |
 
+mod earlier_release;
+mod matrix;
 mod outcome;
+#[cfg(test)]
+mod tests;
 mod text;
-
-use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
-use isthmus_api::{Scenario, ServiceForecast};
-use isthmus_args::QueryArgs;
-use isthmus_mesh::name::ClusterName;
-use isthmus_output::{stdout, table};
-use serde_json::Value;
+use isthmus_api::Scenario;
+use isthmus_args::{ClusterSelector, QueryArgs};
+use isthmus_output::{OutputArgs, stdout};
 
 use self::outcome::Outcome;
-use super::control_planes::{ControlPlanes, unreachable_warnings};
+use super::{
+    control_planes::ControlPlanes,
+    forecast,
+    regions::{Clusters, Topology, join},
+};
 
 /// The options of the command.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulationRequest<'a> {
     /// Clusters that fail, with their clients.
-    pub down: &'a [ClusterName],
+    pub down: &'a [ClusterSelector],
     /// Clusters that are drained.
-    pub drained: &'a [ClusterName],
-    /// True if the command fails when requests would be lost.
+    pub drained: &'a [ClusterSelector],
+    /// True if the command fails unless the mesh is known to be ready.
     pub fail_on_loss: bool,
 }
 
 pub async fn run(target: &MeshTarget, request: SimulationRequest<'_>, query: &QueryArgs) -> Result<()> {
-    let to_set = |names: &[ClusterName]| names.iter().cloned().collect::<BTreeSet<_>>();
-    let scenario = Scenario { down: to_set(request.down), drained: to_set(request.drained) };
     let controls = ControlPlanes::select(target, &query.selector).await?;
-    check_clusters_exist(&controls, &scenario).await?;
-    if let Some(both) = scenario.down.intersection(&scenario.drained).next() {
-        bail!("{both} cannot be both down and drained: a cluster that is down has no clients, a drained one has");
-    }
-    let is_down = |name: &str| scenario.down.iter().any(|down| down.as_str() == name);
-    if controls.0.iter().all(|control| is_down(&control.cluster)) {
-        bail!("with {} down, no cluster with clients is left; leave one out", join_names(&scenario.down));
-    }
-    let path = format!("/api/simulate?down={}&drained={}", join_names(&scenario.down), join_names(&scenario.drained));
-    let responses = controls.query::<Vec<ServiceForecast>>(&path).await?;
-    let forecasts: Vec<_> = responses.by_cluster.into_iter().flat_map(|(_, forecasts)| forecasts).collect();
-    let outcome = Outcome::new(scenario, &forecasts, responses.unreachable);
-    if !query.output.is_table() {
-        stdout::write_line(query.output.document(&outcome)?);
+    let failure = if request.down.is_empty() && request.drained.is_empty() {
+        print_all_scenarios(&controls, query.output).await?
     } else {
-        stdout::write_text(&unreachable_warnings(&outcome.unreachable));
-        stdout::write_text(&text::render(&outcome));
-    }
-    match outcome.loss() {
-        Some(loss) if request.fail_on_loss => bail!("if {}: {loss}", outcome.scenario()),
+        print_scenario(&controls, request, query.output).await?
+    };
+    match failure {
+        Some(failure) if request.fail_on_loss => bail!(failure),
         _ => Ok(()),
     }
 }
 
-fn join_names(clusters: &BTreeSet<ClusterName>) -> String {
-    clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(",")
+fn expand(topology: &Topology, request: SimulationRequest<'_>, output: OutputArgs) -> Result<Scenario> {
+    let down = topology.expand(request.down, None, output)?;
+    let drained = topology.expand(request.drained, None, output)?;
+    if let Some(both) = down.intersection(&drained).next() {
+        bail!("{both} cannot be both down and drained: a cluster that is down has no clients, a drained one has");
+    }
+    if down == topology.clusters() {
+        bail!("with {} down, no cluster with clients is left; leave one out", join(&down, ","));
+    }
+    Ok(Scenario { down, drained })
 }
 
-/// Rejects unknown clusters. Otherwise a mistyped name would look like a failure without consequences.
-async fn check_clusters_exist(controls: &ControlPlanes, scenario: &Scenario) -> Result<()> {
-    let responses = controls.query::<Vec<Value>>("/api/clusters").await?;
-    let rows = responses.by_cluster.iter().flat_map(|(_, rows)| rows);
-    let known: BTreeSet<_> = rows.map(|row| table::field(row, "name")).collect();
-    match scenario.down.union(&scenario.drained).find(|name| !known.contains(name.as_str())) {
-        Some(name) => {
-            bail!(
-                "no cluster {name} in this mesh; its clusters are {}",
-                known.into_iter().collect::<Vec<_>>().join(", ")
-            )
-        }
-        None => Ok(()),
+/// Returns why the mesh is not ready for the scenario.
+async fn print_scenario(
+    controls: &ControlPlanes,
+    request: SimulationRequest<'_>,
+    output: OutputArgs,
+) -> Result<Option<String>> {
+    let topology = Topology::query(controls).await?;
+    let scenario = expand(&topology, request, output)?;
+    let path = format!("/api/v1/forecast?down={}&drained={}", join(&scenario.down, ","), join(&scenario.drained, ","));
+    let leaving = &scenario.down | &scenario.drained;
+    let outcome = match forecast::query(controls, &leaving, &path, forecast::TIMEOUT).await? {
+        Some(forecast) => Outcome::from_forecast(forecast),
+        None => earlier_release::outcome(controls, &topology, scenario).await?,
+    };
+    match output.is_table() {
+        true => stdout::write_text(&text::render(&outcome)),
+        false => stdout::write_line(output.document(&outcome)?),
     }
+    Ok(outcome.failure().map(|failure| format!("if {}: {failure}", outcome.scenario())))
+}
+
+/// Returns why the mesh is not ready for some scenarios.
+async fn print_all_scenarios(controls: &ControlPlanes, output: OutputArgs) -> Result<Option<String>> {
+    let readiness = match forecast::query(controls, &Clusters::new(), "/api/v1/readiness", forecast::TIMEOUT).await? {
+        Some(readiness) => readiness,
+        None => earlier_release::readiness(controls).await?,
+    };
+    match output.is_table() {
+        true => stdout::write_text(&matrix::render(&readiness)),
+        false => stdout::write_line(output.document(&readiness)?),
+    }
+    Ok(matrix::failure(&readiness))
 }

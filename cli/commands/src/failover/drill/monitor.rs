@@ -1,4 +1,5 @@
 //! Pure: what a drill has moved and what has failed since, from regular queries of all importing clusters.
+//! Several drilled clusters count as one cluster: traffic has moved only when it has left them all.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,16 +7,13 @@ use std::{
 };
 
 use isthmus_api::{FailoverRow, RATE_WINDOW, TierClusterRow};
-use isthmus_mesh::{
-    failover::{connections::OpenCount, drill},
-    name::ClusterName,
-};
+use isthmus_mesh::failover::{connections::OpenCount, drill};
 
 use super::{
     rates::{RequestRate, importer_rate, rate_limited, service_rate},
     report::{DrillEnd, ErrorIncrease, ImporterReport, OpenConnections, Proof, Report, ServiceMove},
 };
-use crate::failover::control_planes::UnreachableControl;
+use crate::failover::{control_planes::UnreachableControl, preview::Preview, regions::Clusters};
 
 /// A smaller fraction of traffic counts as none. It is a rounding error of the weights.
 const MIN_TRAFFIC: f64 = 0.0005;
@@ -82,7 +80,7 @@ struct ImporterTraffic {
 /// The traffic of all importing clusters before and during a drill.
 #[derive(Debug)]
 pub struct DrillMonitor {
-    cluster: String,
+    drilled: BTreeSet<String>,
     importers: BTreeMap<String, ImporterTraffic>,
     last_poll: Duration,
     unreachable: BTreeMap<String, String>,
@@ -105,23 +103,26 @@ pub struct Progress<'a> {
 
 impl DrillMonitor {
     /// Creates a monitor from the traffic before the drill.
-    pub fn new(cluster: &ClusterName, responses: &[(String, Vec<FailoverRow>)]) -> Self {
+    pub fn new(clusters: &Clusters, responses: &[(String, Vec<FailoverRow>)]) -> Self {
         let mut monitor = Self {
-            cluster: cluster.to_string(),
+            drilled: clusters.iter().map(ToString::to_string).collect(),
             importers: BTreeMap::new(),
             last_poll: Duration::ZERO,
             unreachable: BTreeMap::new(),
         };
         let rows = || responses.iter().flat_map(|(_, rows)| rows);
+        let drilled = &monitor.drilled;
         let is_shared = |row: &&FailoverRow| {
-            let has_drilled = row.clusters.iter().any(|one| one.cluster == cluster.as_str());
-            has_drilled && (row.importer != cluster.as_str() || row.clusters.len() + row.excluded.len() > 1)
+            let servers = || row.clusters.iter().map(|one| one.cluster.as_str());
+            let excluded = row.excluded.keys().map(|cluster| cluster.as_str());
+            let mut involved = servers().chain(excluded).chain([row.importer.as_str()]);
+            servers().any(|cluster| drilled.contains(cluster)) && involved.any(|cluster| !drilled.contains(cluster))
         };
         let shared: BTreeSet<_> = rows().filter(is_shared).map(|row| row.service.as_str()).collect();
         for row in rows() {
             let importer = monitor.importers.entry(row.importer.clone()).or_default();
             let before = traffic_split(row);
-            let used_drilled_cluster = before.contains_key(cluster.as_str());
+            let used_drilled_cluster = uses_any(&before, drilled);
             let rate_before = service_rate(row);
             let service = ServiceTraffic {
                 current: before.clone(),
@@ -169,12 +170,15 @@ impl DrillMonitor {
             service.requests += rate.requests * seconds;
             service.failed += rate.failed * seconds;
             service.current = traffic_split(row);
-            let open = row.open_connections.iter().find(|(cluster, _)| cluster.as_str() == self.cluster);
-            service.open = open.map(|(_, count)| *count);
-            match (service.used_drilled_cluster, service.current.contains_key(&self.cluster)) {
+            service.open = None;
+            for (_, count) in row.open_connections.iter().filter(|(name, _)| self.drilled.contains(name.as_str())) {
+                *service.open.get_or_insert_default() += *count;
+            }
+            match (service.used_drilled_cluster, uses_any(&service.current, &self.drilled)) {
                 (true, false) => {
                     service.moved_after.get_or_insert(elapsed);
-                    let serves = |one: &TierClusterRow| one.cluster != self.cluster && one.requests_per_second > 0.0;
+                    let serves =
+                        |one: &TierClusterRow| !self.drilled.contains(&one.cluster) && one.requests_per_second > 0.0;
                     service.is_served_elsewhere |= row.clusters.iter().any(serves);
                 }
                 // It returned, because no other cluster could serve it.
@@ -219,7 +223,8 @@ impl DrillMonitor {
         let open_connections = self.open_connections();
         let importers = self.importers.into_iter().map(|(importer, traffic)| traffic.into_report(importer)).collect();
         Report {
-            cluster: self.cluster,
+            cluster: Vec::from_iter(self.drilled.iter().map(String::as_str)).join(","),
+            clusters: self.drilled,
             origin_cluster: origin_cluster.to_owned(),
             seconds: (elapsed.as_secs_f64() * 10.0).round() / 10.0,
             end,
@@ -228,6 +233,7 @@ impl DrillMonitor {
             unreachable: self.unreachable,
             open_connections,
             problems: vec![],
+            forecast: Preview::default(),
         }
     }
 
@@ -237,7 +243,7 @@ impl DrillMonitor {
         for (importer, traffic) in &self.importers {
             for (name, service) in &traffic.services {
                 let Some(count) = service.open else { continue };
-                let service_moved = !service.current.contains_key(&self.cluster);
+                let service_moved = !uses_any(&service.current, &self.drilled);
                 all.push(OpenConnections { importer: importer.clone(), service: name.clone(), count, service_moved });
             }
         }
@@ -288,6 +294,10 @@ impl ImporterTraffic {
             services: moves.collect(),
         }
     }
+}
+
+fn uses_any(split: &BTreeMap<String, f64>, clusters: &BTreeSet<String>) -> bool {
+    split.keys().any(|cluster| clusters.contains(cluster))
 }
 
 /// Returns the traffic split of a service, without clusters that get none.

@@ -6,6 +6,8 @@ use isthmus_dashboard::api::overview::{Problem, ProblemKind};
 use isthmus_mesh::failover::connections::OpenCount;
 use serde::Serialize;
 
+use crate::failover::preview::Preview;
+
 /// How a drill ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "how", rename_all = "camelCase")]
@@ -45,8 +47,10 @@ impl DrillEnd {
 /// The report of a drill.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// The cluster that was drained.
+    /// The clusters that were drained, with commas between them.
     pub cluster: String,
+    /// The same as a list.
+    pub clusters: BTreeSet<String>,
     /// The cluster that started the drill.
     #[serde(rename = "done_in")]
     pub origin_cluster: String,
@@ -66,6 +70,8 @@ pub struct Report {
     pub open_connections: Vec<OpenConnections>,
     /// The problems of `isthmus status` that began during the drill, and lasted to its end.
     pub problems: Vec<Problem>,
+    /// What the forecast had found before the start.
+    pub forecast: Preview,
 }
 
 /// The open connections from one cluster to a service in the drilled cluster.
@@ -178,7 +184,7 @@ impl Report {
             format!("more requests failed during the drill of {cluster} than before: {increases}")
         } else if !stayed.is_empty() {
             format!(
-                "some traffic could not leave {cluster}: {}; it would be lost with that cluster, and `isthmus failover \
+                "some traffic could not leave {cluster}: {}; it would be lost in an outage, and `isthmus failover \
                  simulate --down {cluster}` says why",
                 Vec::from_iter(stayed).join(", ")
             )

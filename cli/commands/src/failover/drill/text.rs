@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use isthmus_api::{StartRequest, Started};
 use isthmus_mesh::name::ClusterName;
 use isthmus_output::table;
 
@@ -10,10 +9,26 @@ use super::{
     monitor::{DrillMonitor, Progress},
     report::{DrillEnd, ErrorIncrease, ImporterReport, Proof, Report},
 };
-use crate::{dashboard::headline::render_problems, failover::status::format_split};
+use crate::{
+    dashboard::headline::render_problems,
+    failover::{operations::StartedOperation, status::format_split},
+};
 
 /// Describes a drill that was just started.
-pub fn started(request: &StartRequest, origin_cluster: &str, started: &Started, expires_at: &str) -> String {
+pub fn started(operations: &[StartedOperation], expires_at: &str) -> String {
+    let mut text: String = operations.iter().map(started_operation).collect();
+    let clusters: Vec<_> = operations.iter().map(|operation| operation.request.action.cluster().as_str()).collect();
+    text.push_str(&format!(
+        "it ends at {expires_at}; to stop it earlier press Ctrl-C, or run `isthmus cluster undrain {}` elsewhere\n",
+        clusters.join(",")
+    ));
+    let warnings = operations.iter().flat_map(|operation| &operation.started.warnings);
+    text.extend(warnings.map(|warning| format!("! {}\n", isthmus_mesh::escape::line(warning))));
+    text
+}
+
+fn started_operation(StartedOperation { request, control, started }: &StartedOperation) -> String {
+    let origin_cluster = &control.cluster;
     let join_names = |clusters: &[ClusterName]| clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ");
     let replication = match (started.uncommitted, started.quorum) {
         (false, _) => "",
@@ -31,12 +46,6 @@ pub fn started(request: &StartRequest, origin_cluster: &str, started: &Started, 
         let names = join_names(&started.not_applied_to);
         text.push_str(&format!("ignored by {names}, because {origin_cluster} is not one of their operators\n"));
     }
-    let cluster = request.action.cluster();
-    text.push_str(&format!(
-        "it ends at {expires_at}; to stop it earlier press Ctrl-C, or run `isthmus cluster undrain {cluster}` \
-         elsewhere\n"
-    ));
-    started.warnings.iter().for_each(|warning| text.push_str(&format!("! {}\n", isthmus_mesh::escape::line(warning))));
     text
 }
 
@@ -170,7 +179,7 @@ mod tests {
             text.contains("! 94 (23.6 %)") && text.contains("! more requests failed than before: shop/cart from us"),
             "{text}"
         );
-        let idle = DrillMonitor::new(&"mars".parse().unwrap(), &[]);
+        let idle = DrillMonitor::new(&["mars".parse().unwrap()].into(), &[]);
         let text = report(&idle.into_report("us", Duration::from_secs(1), DrillEnd::Completed));
         assert!(text.ends_with("! mars got no requests before the drill, so the drill shows nothing\n"), "{text}");
         let line = progress(Duration::from_millis(1400), &sample_monitor());

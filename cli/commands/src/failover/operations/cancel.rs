@@ -1,15 +1,16 @@
 //! Cancels operations in the clusters that started them, or else in an administering cluster. Names the clusters that
 //! apply them for a while longer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
+use futures_util::future::join_all;
 use http::Method;
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{CancelRequest, Cancelled, LOGIN_REQUIRED, OperationRow};
 use isthmus_args::ChangeArgs;
 use isthmus_client::admin::ErrorResponse;
-use isthmus_mesh::{name::ServiceName, statement::operation::Action};
+use isthmus_mesh::statement::operation::Action;
 use isthmus_output::{stdout, time_format};
 
 use super::{author, cancellation::ClusterCancellation, record_failure, refusal_error, text};
@@ -18,27 +19,21 @@ use crate::failover::{
     control_planes::{ControlPlane, ControlPlanes, Responses, TIMEOUT, unreachable_warnings},
 };
 
-/// Cancels an operation through the selected clusters, wherever it was started. Cancelling a drain also cancels drills
-/// of the cluster.
-pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -> Result<()> {
-    let (description, names) = match action {
-        Action::Evacuate { service, cluster, .. } => {
-            (format!("evacuation of {service} from {cluster}"), vec![action.operation_name()])
-        }
-        Action::Pin { service, .. } => (format!("pin of {service}"), vec![action.operation_name()]),
-        Action::DrainZone { .. } => (action.to_string(), vec![action.operation_name()]),
-        Action::Drain { cluster, .. } | Action::Drill { cluster } => {
-            let drill = Action::Drill { cluster: cluster.clone() };
-            (format!("drain of {cluster}"), vec![action.operation_name(), drill.operation_name()])
-        }
-    };
-    let controls = ControlPlanes::select(target, &change.selector).await?;
+/// Cancels operations through the selected clusters, wherever they were started. Cancelling a drain also cancels drills
+/// of the cluster. It is enough that one of the operations is in force, so a partly drained region can be undrained.
+pub async fn cancel(
+    target: &MeshTarget,
+    controls: &ControlPlanes,
+    actions: &[Action],
+    change: &ChangeArgs,
+) -> Result<()> {
+    let descriptions = descriptions_by_name(actions);
     let all_controls = ControlPlanes::all(target, &change.selector).await?;
     let request = CancelRequest { author: author::current_user(), reason: change.reason.clone(), origin: None };
     let (mut cancellations, mut refusals, mut unreachable) = (vec![], vec![], vec![]);
     for control in &controls.0 {
-        for name in &names {
-            match send_cancel(control, name, &request).await {
+        for result in join_all(descriptions.keys().map(|name| send_cancel(control, name, &request))).await {
+            match result {
                 Ok(cancelled) => {
                     cancellations.push(ClusterCancellation { cluster: control.cluster.clone(), cancelled });
                 }
@@ -49,16 +44,17 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
     unreachable.dedup_by(|a, b| a.cluster == b.cluster);
     let mut failures = vec![];
     if let Ok(listed) = all_controls.query::<Vec<OperationRow>>("/api/verbs").await {
-        for operation in merge(&listed.by_cluster).iter().filter(|operation| names.contains(&operation.name)) {
+        for operation in &merge(&listed.by_cluster) {
+            let Some(description) = descriptions.get(&operation.name) else { continue };
             let is_cancelled = |done: &ClusterCancellation| {
                 done.cluster == operation.origin_cluster && done.cancelled.name == operation.name
             };
             if cancellations.iter().any(is_cancelled) {
                 continue;
             }
-            match cancel_elsewhere(&controls, operation, &request).await {
+            match cancel_elsewhere(controls, operation, &request).await {
                 Ok(cancellation) => cancellations.push(cancellation),
-                Err(error) => failures.push(explain_failure(operation, &description, &listed, &error)),
+                Err(error) => failures.push(explain_failure(operation, description, &listed, &error)),
             }
         }
     }
@@ -66,23 +62,28 @@ pub async fn cancel(target: &MeshTarget, action: &Action, change: &ChangeArgs) -
         if let Some(refusal) = refusals.iter().find(|refusal| refusal.starts_with(LOGIN_REQUIRED)) {
             bail!("{refusal}");
         }
-        let mut explained = failures.pop();
-        if explained.is_none() && matches!(action, Action::Drain { .. } | Action::DrainZone { .. }) {
-            explained = name_other_drains(&all_controls, action, &description).await;
-        }
+        check_failures(&failures)?;
+        let explained = name_other_drains(&all_controls, actions).await;
         return Err(explained.unwrap_or_else(|| refusal_error(refusals, &unreachable)));
     }
     remove_informed_clusters(&all_controls, &mut cancellations).await;
     if !change.output.is_table() {
         let json = serde_json::json!({ "taken_back": cancellations, "silent": unreachable });
         stdout::write_line(change.output.document(&json)?);
-        return failures.pop().map_or(Ok(()), Err);
+        return check_failures(&failures);
     }
     for cancellation in &cancellations {
-        stdout::write_text(&text::cancelled(&describe(&cancellation.cancelled.name, &description), cancellation));
+        let name = &cancellation.cancelled.name;
+        stdout::write_text(&text::cancelled(descriptions.get(name).unwrap_or(name), cancellation));
     }
     stdout::write_text(&unreachable_warnings(&unreachable));
-    failures.pop().map_or(Ok(()), Err)
+    check_failures(&failures)
+}
+
+/// Fails with every operation that stays in force.
+fn check_failures(failures: &[anyhow::Error]) -> Result<()> {
+    ensure!(failures.is_empty(), "{}", failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "));
+    Ok(())
 }
 
 /// Cancels an operation without its origin, in the first of these clusters that lists it and is an operator.
@@ -110,16 +111,21 @@ fn is_listed_in(operation: &ActiveOperation, cluster: &str) -> bool {
     operation.applies_to.iter().chain(&operation.not_applied_to).any(|listing| listing == cluster)
 }
 
-/// Cancels the pin of a service.
-pub async fn unpin(target: &MeshTarget, service: ServiceName, change: &ChangeArgs) -> Result<()> {
-    // The name of a pin does not depend on its cluster.
-    let any_cluster = "any".parse()?;
-    cancel(target, &Action::Pin { service, cluster: any_cluster }, change).await
+/// Returns the operations that end with these actions.
+fn descriptions_by_name(actions: &[Action]) -> BTreeMap<String, String> {
+    let drains = actions.iter().filter(|action| matches!(action, Action::Drain { .. }));
+    let drills = drains.map(|drain| Action::Drill { cluster: drain.cluster().clone() });
+    actions.iter().cloned().chain(drills).map(|action| (action.operation_name(), describe(&action))).collect()
 }
 
-/// Returns the description, or that of the drill if a drill was cancelled together with a drain.
-fn describe(name: &str, description: &str) -> String {
-    name.strip_prefix("drill-").map_or_else(|| description.to_owned(), |cluster| format!("drill of {cluster}"))
+/// Leaves out what the command that cancels an operation does not know of it.
+fn describe(action: &Action) -> String {
+    match action {
+        Action::Evacuate { service, cluster, .. } => format!("evacuation of {service} from {cluster}"),
+        Action::Pin { service, .. } => format!("pin of {service}"),
+        Action::Drain { cluster, .. } => format!("drain of {cluster}"),
+        Action::DrainZone { .. } | Action::Drill { .. } => action.to_string(),
+    }
 }
 
 async fn send_cancel(control: &ControlPlane, name: &str, request: &CancelRequest) -> Result<Cancelled> {
@@ -154,7 +160,6 @@ fn explain_failure(
 ) -> anyhow::Error {
     let expires_in = time_format::format_duration(operation.expires_in_seconds);
     let origin = &operation.origin_cluster;
-    let description = describe(&operation.name, description);
     if let Some(silent) = listed.unreachable.iter().find(|control| control.cluster == *origin) {
         return anyhow!(
             "the {description} was started in {origin}, and control there does not answer ({}). {refusal:#}, or wait \
@@ -172,11 +177,16 @@ fn explain_failure(
     anyhow!("the {description} was started in {origin}, and {refusal:#}, or wait until it expires in {expires_in}")
 }
 
-/// Names the commands that end the drains of a cluster and its zones, if it has any but not the one that was asked for.
-async fn name_other_drains(controls: &ControlPlanes, action: &Action, description: &str) -> Option<anyhow::Error> {
+/// Names the commands that end the drains of clusters and their zones, if they have others than those asked for.
+async fn name_other_drains(controls: &ControlPlanes, actions: &[Action]) -> Option<anyhow::Error> {
+    if actions.iter().any(|action| action.service().is_some()) {
+        return None;
+    }
+    let clusters: BTreeSet<_> = actions.iter().map(|action| action.cluster().as_str()).collect();
+    let description = actions.iter().map(describe).collect::<Vec<_>>().join(" or ");
     let mut responses = controls.query::<Vec<OperationRow>>("/api/verbs").await.ok()?;
     for (_, rows) in &mut responses.by_cluster {
-        rows.retain(|row| row.cluster == action.cluster().as_str() && row.service.is_none());
+        rows.retain(|row| clusters.contains(row.cluster.as_str()) && row.service.is_none());
     }
     let others: Vec<_> = merge(&responses.by_cluster)
         .iter()

@@ -20,18 +20,11 @@ use isthmus_mesh::name::ClusterName;
 use super::{author, record_failure, refusal_error};
 use crate::failover::control_planes::{ControlPlane, ControlPlanes, TIMEOUT};
 
-/// Sorts the control planes by preference for an operation on `cluster`. Explicitly selected ones stay as they are.
-pub async fn in_preference_order(
-    target: &MeshTarget,
-    mut controls: ControlPlanes,
-    selector: &ControlSelector,
-    cluster: &ClusterName,
-) -> ControlPlanes {
-    if !is_explicit(selector) && controls.0.len() > 1 {
-        let operators = query_operators(target, &controls).await;
-        controls.0.sort_by_key(|control| rank(&control.cluster, &operators, cluster.as_str()));
-    }
-    controls
+/// Returns the control planes by preference for an operation on `cluster`.
+pub fn in_preference_order(controls: &ControlPlanes, operators: &[String], cluster: &ClusterName) -> ControlPlanes {
+    let mut sorted = controls.0.clone();
+    sorted.sort_by_key(|control| rank(&control.cluster, operators, cluster.as_str()));
+    ControlPlanes(sorted)
 }
 
 fn is_explicit(selector: &ControlSelector) -> bool {
@@ -48,7 +41,11 @@ fn rank(name: &str, operators: &[String], affected: &str) -> u8 {
 }
 
 /// Returns the operators of the mesh, from the first federation member that knows any; else none.
-async fn query_operators(target: &MeshTarget, controls: &ControlPlanes) -> Vec<String> {
+pub async fn query_operators(target: &MeshTarget, controls: &ControlPlanes) -> Vec<String> {
+    // They only serve to choose among control planes.
+    if controls.0.len() == 1 {
+        return vec![];
+    }
     let query = |control: &ControlPlane| {
         let at = control.cluster.parse::<ClusterName>().ok();
         async move {

@@ -76,7 +76,8 @@ fn join_names(clusters: &[ClusterName]) -> String {
     clusters.iter().map(ClusterName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-fn cancel_command_for(action: &Action) -> String {
+/// Returns the command that ends an operation.
+pub fn cancel_command_for(action: &Action) -> String {
     let kind = match action {
         Action::Drain { .. } => "drain",
         Action::DrainZone { cluster, zone } => return undrain_zone_command(cluster.as_str(), zone),

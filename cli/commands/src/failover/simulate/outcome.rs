@@ -1,19 +1,16 @@
-//! Pure: the load of each remaining cluster, and the requests that would be lost, from the forecasts of all importing
-//! clusters.
+//! Pure: the forecast of one scenario, with the routes of all importing clusters added up to the load of each cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_api::{Scenario, ServiceForecast};
+use isthmus_dashboard::api::{Forecast, MovedVisitors, ReadinessReport};
 use isthmus_mesh::{
-    failover::{
-        call_chains,
-        service_forecast::{self, ImporterForecast, ServiceLoad},
-    },
+    failover::service_forecast::{self, ImporterForecast, ServiceLoad},
     name::ClusterName,
 };
 use serde::Serialize;
 
-use crate::failover::control_planes::UnreachableControl;
+use crate::failover::{control_planes::UnreachableControl, findings};
 
 /// Lower rates are shown as 0, in requests per second.
 pub const MIN_RATE: f64 = 0.05;
@@ -40,6 +37,14 @@ pub struct Outcome {
     pub unreachable: Vec<UnreachableControl>,
     /// Clusters whose control plane is too old to say which services make its calls. Those calls do not move.
     pub unknown_callers: BTreeSet<String>,
+    /// What the requests would meet. Only this decides the exit code.
+    pub readiness: ReadinessReport,
+    /// The visitors that would use another ingress.
+    pub visitors: Vec<MovedVisitors>,
+    /// The number of remembered calls that the clusters have checked.
+    pub checked_calls: u64,
+    /// Since when all clusters remember their calls, in Unix milliseconds.
+    pub calls_since_ms: Option<u64>,
 }
 
 /// The load of a remaining cluster.
@@ -108,17 +113,25 @@ pub struct ExcludedClients {
 }
 
 impl Outcome {
-    /// Computes the outcome from the forecasts of all importing clusters.
+    /// Returns the outcome of a simulation that control has run.
+    pub fn from_forecast(forecast: Forecast) -> Self {
+        let Forecast { down, drained, readiness, visitors, routes, silent, checked_calls, calls_since_ms, .. } =
+            forecast;
+        let routes: Vec<_> = routes.into_iter().map(ServiceForecast::from).collect();
+        let unreachable = |cluster| UnreachableControl { cluster, reason: "it does not report its traffic".into() };
+        let loads = Self::new(Scenario { down, drained }, &routes, silent.into_iter().map(unreachable).collect());
+        Self { readiness, visitors, checked_calls, calls_since_ms, ..loads }
+    }
+
+    /// Adds up routes whose calls have already moved with their services. The readiness is left as not checked.
     pub fn new(scenario: Scenario, forecasts: &[ServiceForecast], mut unreachable: Vec<UnreachableControl>) -> Self {
         let is_down = |name: &str| scenario.down.iter().any(|down| down.as_str() == name);
-        let without_callers = forecasts.iter().filter(|one| one.callers.is_none() && one.requests_per_second > 0.0);
-        let unknown_callers = without_callers.map(|forecast| forecast.importer.clone()).collect();
-        let forecasts = &call_chains::follow(forecasts.to_vec(), &scenario.down);
         let mut by_service = BTreeMap::<&str, Vec<&ServiceForecast>>::new();
         for forecast in forecasts {
             by_service.entry(&forecast.service).or_default().push(forecast);
         }
-        let (mut services, mut loads) = (vec![], BTreeMap::<ClusterName, BTreeMap<&str, ServiceLoad>>::new());
+        let mut services = vec![];
+        let mut loads = BTreeMap::<ClusterName, BTreeMap<&str, ServiceLoad>>::new();
         for (service, forecasts) in &by_service {
             let forecast = service_forecast::forecast(forecasts, &scenario.down);
             services.extend(forecast.rows);
@@ -133,7 +146,20 @@ impl Outcome {
         let excluded_clients = scenario.down.iter().map(|cluster| excluded_clients(cluster, forecasts)).collect();
         unreachable.retain(|control| !is_down(&control.cluster));
         let Scenario { down, drained } = scenario;
-        Self { down, drained, services, clusters, unserved, excluded_clients, unreachable, unknown_callers }
+        Self {
+            down,
+            drained,
+            services,
+            clusters,
+            unserved,
+            excluded_clients,
+            unreachable,
+            unknown_callers: BTreeSet::new(),
+            readiness: ReadinessReport::default(),
+            visitors: vec![],
+            checked_calls: 0,
+            calls_since_ms: None,
+        }
     }
 
     /// Describes the scenario, such as `a, b were down and c were drained`.
@@ -141,26 +167,9 @@ impl Outcome {
         describe_scenario(&self.down, &self.drained)
     }
 
-    /// Describes the requests that would be lost in addition to those that are lost now. `None` if there are none.
-    pub fn loss(&self) -> Option<String> {
-        let mut losses = vec![];
-        for lost in self.unserved.iter().filter(|lost| !lost.is_already_unserved) {
-            losses.push(format!("no cluster could serve {} for {}", lost.service, lost.importer));
-        }
-        for row in self.refused() {
-            losses.push(format!("some requests to {} from {} would be refused", row.service, row.importer));
-        }
-        for load in &self.clusters {
-            for overload in load.overloads.iter().filter(|overload| !overload.is_policy_limit) {
-                losses.push(format!("the capacity of {} in {} would be exceeded", overload.service, load.cluster));
-            }
-        }
-        (!losses.is_empty()).then(|| losses.join(", "))
-    }
-
-    /// Returns the rows with refused requests.
-    pub fn refused(&self) -> impl Iterator<Item = &ImporterForecast> {
-        self.services.iter().filter(|row| row.refused_per_second >= MIN_RATE)
+    /// Returns why the mesh is not known to be ready for the scenario, in one line.
+    pub fn failure(&self) -> Option<String> {
+        findings::summarize(self.readiness.findings.iter().filter(|finding| !finding.state.is_ready()))
     }
 }
 
@@ -224,134 +233,5 @@ fn cluster_load(cluster: ClusterName, loads: &BTreeMap<&str, ServiceLoad>) -> Cl
         capacity,
         utilization: capacity.filter(|capacity| *capacity > 0.0).map(|capacity| used / capacity),
         overloads,
-    }
-}
-
-#[cfg(test)]
-pub mod tests {
-    use isthmus_mesh::failover::{load_forecast::ForecastTarget, service_forecast::Caller};
-
-    use super::*;
-
-    pub fn name(text: &str) -> ClusterName {
-        text.parse().unwrap()
-    }
-
-    pub fn target(cluster: &str, traffic: f64, limit: Option<f64>) -> ForecastTarget {
-        ForecastTarget { cluster: name(cluster), traffic, limit }
-    }
-
-    pub fn clusters_down(names: &[&str]) -> Scenario {
-        Scenario { down: names.iter().map(|text| name(text)).collect(), ..Scenario::default() }
-    }
-
-    /// All requests go to eu now, and us has a capacity of 100 requests per second.
-    pub fn sample_forecast(service: &str, importer: &str, rate: f64, then: Vec<ForecastTarget>) -> ServiceForecast {
-        ServiceForecast {
-            service: service.into(),
-            importer: importer.into(),
-            requests_per_second: rate,
-            current: vec![target("eu", 1.0, None)],
-            then,
-            capacity: [(name("us"), 100.0)].into(),
-            callers: Some(vec![]),
-            ..ServiceForecast::default()
-        }
-    }
-
-    /// Clients in us call front in eu, which makes four calls to back for each request. `back_in_us` are the targets of
-    /// the calls that would come from us.
-    pub fn chain(back_in_us: Vec<ForecastTarget>) -> Vec<ServiceForecast> {
-        let callers = Some(vec![Caller { services: vec!["shop/front".into()], part: 1.0 }]);
-        vec![
-            sample_forecast("shop/front", "us", 50.0, vec![target("us", 1.0, None)]),
-            ServiceForecast { callers, ..sample_forecast("shop/back", "eu", 200.0, vec![]) },
-            ServiceForecast { current: back_in_us.clone(), ..sample_forecast("shop/back", "us", 0.0, back_in_us) },
-        ]
-    }
-
-    #[test]
-    fn calls_that_move_to_a_cluster_where_they_find_nothing_are_a_new_loss() {
-        let outcome = Outcome::new(clusters_down(&["eu"]), &chain(vec![]), vec![]);
-        assert_eq!(outcome.loss().unwrap(), "no cluster could serve shop/back for us");
-    }
-
-    #[test]
-    fn remaining_cluster_takes_all_load_within_limits_and_overload_is_marked() {
-        let to_us = |limit| vec![target("us", 1.0, limit)];
-        let rows = [
-            sample_forecast("shop/cart", "us", 90.0, to_us(None)),
-            sample_forecast("shop/cart", "ap", 50.0, to_us(Some(40.0))),
-        ];
-        let outcome = Outcome::new(clusters_down(&["eu"]), &rows, vec![]);
-        let us = &outcome.clusters[0];
-        assert_eq!((us.cluster.as_str(), outcome.clusters.len()), ("us", 1), "eu is down");
-        assert_eq!((us.current, us.then, us.capacity, us.utilization), (0.0, 130.0, Some(100.0), Some(1.3)));
-        let overload = |demand, available, is_policy_limit| Overload {
-            service: "shop/cart".into(),
-            demand,
-            available,
-            is_policy_limit,
-        };
-        let expected = [overload(50.0, 40.0, true), overload(130.0, 100.0, false)];
-        assert_eq!(us.overloads, expected, "local clients have no limit");
-        let loss =
-            "some requests to shop/cart from ap would be refused, the capacity of shop/cart in us would be exceeded";
-        assert_eq!(outcome.loss().unwrap(), loss);
-    }
-
-    #[test]
-    fn requests_beyond_a_limit_go_to_the_next_cluster() {
-        let tiers = vec![target("us", 1.0, Some(1.0)), target("ap", 0.0, None)];
-        let outcome = Outcome::new(clusters_down(&["eu"]), &[sample_forecast("shop/cart", "ap", 7.0, tiers)], vec![]);
-        let loads: Vec<_> = outcome.clusters.iter().map(|load| (load.cluster.as_str(), load.then)).collect();
-        assert_eq!(loads, [("ap", 6.0), ("us", 1.0)]);
-        assert_eq!((outcome.services[0].refused_per_second, outcome.loss()), (0.0, None));
-        let then = &outcome.services[0].then;
-        assert!((then[&name("ap")] - 6.0 / 7.0).abs() < 1e-9, "{then:?}");
-    }
-
-    #[test]
-    fn clients_of_down_clusters_are_excluded_and_of_drained_ones_are_not() {
-        let rows = || {
-            let mut of_ap = sample_forecast("shop/cart", "ap", 5.0, vec![target("us", 1.0, Some(9.0))]);
-            of_ap.current = of_ap.then.clone();
-            let mut of_eu = sample_forecast("shop/cart", "eu", 20.0, vec![target("us", 1.0, Some(9.0))]);
-            of_eu.current = vec![target("us", 0.2, Some(9.0)), target("eu", 0.8, None)];
-            [of_eu, of_ap]
-        };
-        let outcome = Outcome::new(clusters_down(&["eu"]), &rows(), vec![]);
-        assert_eq!(
-            outcome.excluded_clients,
-            [ExcludedClients { cluster: name("eu"), requests_per_second: Some(20.0) }]
-        );
-        assert_eq!((outcome.services.len(), outcome.clusters[0].then), (1, 5.0));
-        let drained = Scenario { drained: [name("eu")].into(), ..Scenario::default() };
-        let outcome = Outcome::new(drained, &rows(), vec![]);
-        assert_eq!((outcome.excluded_clients.len(), outcome.services.len()), (0, 2));
-        let us = outcome.clusters.iter().find(|load| load.cluster == name("us")).unwrap();
-        assert_eq!((us.current.round(), us.then.round()), (9.0, 9.0));
-        assert_eq!(outcome.services[0].refused_per_second.round(), 16.0);
-        // The quota of an importing cluster that is down stays reserved.
-        let mut rows = rows();
-        rows[0].current = vec![target("us", 0.3, Some(9.0)), target("eu", 0.7, None)];
-        rows[1].requests_per_second = 8.0;
-        let outcome = Outcome::new(clusters_down(&["eu"]), &rows, vec![]);
-        assert!(outcome.clusters[0].then < 5.0, "{:?}", outcome.clusters);
-    }
-
-    #[test]
-    fn unserved_service_is_reported_with_its_reason() {
-        let mut restricted = sample_forecast("shop/cart", "us", 5.0, vec![]);
-        restricted.excluded = [(name("ap"), "its region is not allowed".to_owned())].into();
-        let mut already_unserved = sample_forecast("shop/old", "us", 0.0, vec![]);
-        already_unserved.current.clear();
-        let outcome = Outcome::new(clusters_down(&["eu"]), &[already_unserved, restricted], vec![]);
-        let reasons: Vec<_> = outcome.unserved.iter().map(|unserved| unserved.reason.as_str()).collect();
-        let expected = "only eu can serve it; ap is not used: its region is not allowed";
-        assert_eq!(reasons, [expected, "no permitted cluster offers it"]);
-        assert_eq!(outcome.loss().unwrap(), "no cluster could serve shop/cart for us");
-        let served = sample_forecast("a/b", "us", 5.0, vec![target("us", 1.0, None)]);
-        assert_eq!(Outcome::new(clusters_down(&["eu"]), &[served], vec![]).loss(), None);
     }
 }

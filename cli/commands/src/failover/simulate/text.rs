@@ -1,42 +1,71 @@
-//! Renders the outcome of a simulation: tables of services and clusters, and warnings.
+//! Renders the outcome of a simulation: tables of services and clusters, remarks on them, findings, and a verdict.
 
 use std::collections::BTreeMap;
 
-use isthmus_mesh::{failover::service_forecast::ImporterForecast, name::ClusterName};
-use isthmus_output::table;
+use isthmus_dashboard::api::{MovedVisitors, ReadinessState};
+use isthmus_mesh::{escape, failover::service_forecast::ImporterForecast, name::ClusterName};
+use isthmus_output::{list::join_some, table};
 
 use super::outcome::{ClusterLoad, ExcludedClients, MIN_RATE, Outcome, Overload, UnservedService};
-use crate::failover::status::{format_percent, format_split};
+use crate::failover::{
+    findings,
+    status::{format_percent, format_split},
+};
+
+/// The most rows of a table.
+const MAX_ROWS: usize = 40;
 
 pub fn render(outcome: &Outcome) -> String {
     let mut text = format!("if {}\n", outcome.scenario());
-    text.push_str(&table::render_rows(
-        &["SERVICE", "IMPORTER", "REQ/S", "NOW", "THEN"],
-        outcome.services.iter().map(service_row),
-    ));
-    let clusters = outcome.clusters.iter().map(cluster_row);
-    text.push_str("\n\n");
-    text.push_str(&table::render_rows(&["CLUSTER", "REQ/S NOW", "THEN", "CAPACITY", "UTILIZATION THEN"], clusters));
+    let headings = ["SERVICE", "IMPORTER", "REQ/S", "NOW", "THEN"];
+    text.push_str(&render_table(&headings, &outcome.services, service_row, route_change));
     text.push('\n');
+    let headings = ["CLUSTER", "REQ/S NOW", "THEN", "CAPACITY", "UTILIZATION THEN"];
+    text.push_str(&render_table(&headings, &outcome.clusters, cluster_row, |load| (load.then - load.current).abs()));
     for load in &outcome.clusters {
-        text.extend(load.overloads.iter().map(|overload| overload_warning(&load.cluster, overload)));
+        let limits = load.overloads.iter().filter(|overload| overload.is_policy_limit);
+        text.extend(limits.map(|limit| limit_warning(&load.cluster, limit)));
     }
-    text.extend(outcome.refused().map(refusal_warning));
-    text.extend(outcome.excluded_clients.iter().map(excluded_clients_warning));
+    text.extend(outcome.excluded_clients.iter().map(|clients| excluded_clients_warning(clients, &outcome.visitors)));
+    text.extend(outcome.visitors.iter().map(visitors_remark));
     text.push_str(&ramping_warnings(&outcome.services));
-    text.extend(outcome.unknown_callers.iter().map(|cluster| {
-        format!(
-            "! calls made in {cluster} do not move with their services; upgrade its control plane to include that\n"
-        )
-    }));
-    text.push('\n');
-    match outcome.loss() {
-        _ if !outcome.unserved.is_empty() => text.push_str("services that no cluster could serve\n"),
-        Some(loss) => text.push_str(&format!("requests would be lost: {loss}\n")),
-        None => text.push_str("every service would be served\n"),
+    text.push_str(&already_unserved_warnings(&outcome.unserved));
+    text.push_str(&findings::render_report(&outcome.readiness, usize::MAX));
+    text + &format!(
+        "\n{}\n{}\n",
+        findings::coverage(outcome.checked_calls, outcome.calls_since_ms),
+        verdict(outcome.readiness.state)
+    )
+}
+
+fn verdict(state: ReadinessState) -> &'static str {
+    match state {
+        ReadinessState::Loss => "requests would be lost",
+        ReadinessState::Unprotected => "requests that are refused today would pass",
+        ReadinessState::Accepted => "nothing would be lost, apart from what is accepted",
+        ReadinessState::Notice | ReadinessState::Ready => "every service would be served",
+        _ => "no loss was found, but not everything was checked",
     }
-    text.extend(outcome.unserved.iter().map(unserved_warning));
-    text
+}
+
+/// A table that is too long keeps the rows that change most.
+fn render_table<T>(headings: &[&str], items: &[T], row: fn(&T) -> Vec<String>, change: fn(&T) -> f64) -> String {
+    let mut shown: Vec<_> = items.iter().collect();
+    let mut rest = String::new();
+    if items.len() > MAX_ROWS {
+        shown.sort_by(|first, second| change(second).total_cmp(&change(first)));
+        shown.truncate(MAX_ROWS);
+        rest = format!("and {} more; -o json lists all\n", items.len() - MAX_ROWS);
+    }
+    format!("{}\n{rest}", table::render_rows(headings, shown.into_iter().map(row)))
+}
+
+/// Returns the requests per second that the scenario affects. An idle route that moves counts as a little.
+fn route_change(route: &ImporterForecast) -> f64 {
+    match route.current.keys().eq(route.then.keys()) {
+        true => (route.then_per_second - route.requests_per_second).abs(),
+        false => route.then_per_second.max(MIN_RATE),
+    }
 }
 
 fn service_row(forecast: &ImporterForecast) -> Vec<String> {
@@ -64,32 +93,26 @@ fn cluster_row(load: &ClusterLoad) -> Vec<String> {
     ]
 }
 
-fn overload_warning(
-    cluster: &ClusterName,
-    Overload { service, demand, available, is_policy_limit }: &Overload,
-) -> String {
-    match is_policy_limit {
-        true => format!(
-            "! {service} in {cluster} would get {demand:.1} requests per second, the limit is {available:.1}; the \
-             others go to the next cluster that can take them\n"
-        ),
-        false => format!(
-            "! {service} in {cluster} would get {demand:.1} requests per second, {} of the capacity of its endpoints \
-             ({available:.1})\n",
-            format_percent(demand / available)
-        ),
-    }
-}
-
-fn refusal_warning(forecast: &ImporterForecast) -> String {
+fn limit_warning(cluster: &ClusterName, Overload { service, demand, available, .. }: &Overload) -> String {
     format!(
-        "! {} from {}: {:.1} of {:.1} requests per second would be refused, because all clusters are at their limits\n",
-        forecast.service, forecast.importer, forecast.refused_per_second, forecast.then_per_second
+        "! {} in {cluster} would get {demand:.1} requests per second, the limit is {available:.1}; the others go to the \
+         next cluster that can take them\n",
+        escape::line(service)
     )
 }
 
-fn excluded_clients_warning(ExcludedClients { cluster, requests_per_second }: &ExcludedClients) -> String {
-    let rate = requests_per_second.map_or_else(String::new, |rate| format!(" ({rate:.1} requests per second now)"));
+fn visitors_remark(MovedVisitors { host, from, to, rps, .. }: &MovedVisitors) -> String {
+    let host = if host == "*" { "any host" } else { host };
+    let remark = format!("the visitors of {host} move from {from} to {to} ({rps:.1} requests per second)");
+    format!("- {}\n", escape::line(&remark))
+}
+
+fn excluded_clients_warning(clients: &ExcludedClients, visitors: &[MovedVisitors]) -> String {
+    let ExcludedClients { cluster, requests_per_second } = clients;
+    // The requests of the cluster's ingress are among those of its clients, but they move.
+    let moved: f64 = visitors.iter().filter(|moved| moved.from == cluster.as_str()).map(|moved| moved.rps).sum();
+    let lost = requests_per_second.map(|all| (all - moved).max(0.0));
+    let rate = lost.map_or_else(String::new, |rate| format!(" ({rate:.1} requests per second now)"));
     format!(
         "! the clients of {cluster}{rate} are not included, because they fail with it; use --drained {cluster} to \
          include them\n"
@@ -108,69 +131,22 @@ fn ramping_warnings(forecasts: &[ImporterForecast]) -> String {
     }
     let line = |(cluster, changes): (&ClusterName, Vec<String>)| {
         let more = if changes.len() > 1 { format!(" and {} more", changes.len() - 1) } else { String::new() };
-        let first = changes.first().map_or("", String::as_str);
+        let first = escape::line(changes.first().map_or("", String::as_str));
         format!("! shares of {cluster} are changing ({first}{more}); THEN uses the final shares\n")
     };
     by_cluster.into_iter().map(line).collect()
 }
 
-fn unserved_warning(unserved: &UnservedService) -> String {
-    let already = if unserved.is_already_unserved { " (already now)" } else { "" };
-    format!(
-        "! {} from {}, {:.1} requests per second: {}{already}\n",
-        unserved.service, unserved.importer, unserved.then_per_second, unserved.reason
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use isthmus_api::RampingShare;
-
-    use super::*;
-    use crate::failover::simulate::outcome::tests::{chain, clusters_down, name, sample_forecast, target};
-
-    #[test]
-    fn a_capacity_that_moved_calls_would_exceed_is_the_last_word() {
-        let mut rows = chain(vec![target("us", 1.0, None)]);
-        rows[0].callers = None;
-        let text = render(&Outcome::new(clusters_down(&["eu"]), &rows, vec![]));
-        let overload = "! shop/back in us would get 200.0 requests per second, 200 % of the capacity";
-        assert!(text.contains("0.0 → 200.0") && text.contains(overload), "{text}");
-        assert!(text.contains("! calls made in us do not move with their services"), "{text}");
-        assert!(
-            text.ends_with("requests would be lost: the capacity of shop/back in us would be exceeded\n"),
-            "{text}"
-        );
+/// These services are no findings, because the scenario makes nothing worse for them.
+fn already_unserved_warnings(unserved: &[UnservedService]) -> String {
+    let mut importers = BTreeMap::<_, Vec<_>>::new();
+    for route in unserved.iter().filter(|route| route.is_already_unserved) {
+        importers.entry((&route.service, &route.reason)).or_default().push(&route.importer);
     }
-
-    #[test]
-    fn forecast_lists_traffic_overloads_refusals_and_unserved_services() {
-        let targets = vec![target("us", 0.75, Some(30.0)), target("ap", 0.25, Some(15.0))];
-        let mut cart = sample_forecast("shop/cart", "ap", 50.0, targets);
-        cart.ramping = [(name("us"), RampingShare { share: 0.3, target: 1.0 })].into();
-        let rows = [cart, sample_forecast("shop/pay", "ap", 2.0, vec![])];
-        let text = render(&Outcome::new(clusters_down(&["eu"]), &rows, vec![]));
-        let cells = |line: usize| text.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(cells(0), "if eu were down");
-        assert_eq!(cells(2), "shop/cart ap 50.0 eu 100 % us 60 %, ap 30 %, refused 10 %");
-        assert_eq!(cells(3), "shop/pay ap 2.0 eu 100 % none");
-        assert_eq!([cells(6), cells(7)], ["ap 0.0 15.0 - - !", "us 0.0 30.0 200.0 15 % !"]);
-        let lines: Vec<_> = text.lines().skip(8).collect();
-        assert_eq!(
-            lines,
-            [
-                "! shop/cart in ap would get 25.0 requests per second, the limit is 15.0; the others go to the next \
-                 cluster that can take them",
-                "! shop/cart in us would get 42.5 requests per second, the limit is 30.0; the others go to the next \
-                 cluster that can take them",
-                "! shop/cart from ap: 5.0 of 50.0 requests per second would be refused, because all clusters are at \
-                 their limits",
-                "! the clients of eu are not included, because they fail with it; use --drained eu to include them",
-                "! shares of us are changing (shop/cart from ap: 30 %, target 100 %); THEN uses the final shares",
-                "",
-                "services that no cluster could serve",
-                "! shop/pay from ap, 2.0 requests per second: only eu can serve it",
-            ]
-        );
+    let mut text = String::new();
+    for ((service, reason), importers) in importers {
+        let warning = format!("{service} from {}: {reason} (already now)", join_some(&importers));
+        text.push_str(&format!("! {}\n", escape::line(&warning)));
     }
+    text
 }

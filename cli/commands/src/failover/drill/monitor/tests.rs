@@ -13,7 +13,7 @@ pub fn responses(eu: f64, error_rate: f64) -> Vec<(String, Vec<FailoverRow>)> {
 
 /// A drill of eu, in which shop/cart moves within 400 ms and shop/only cannot.
 pub fn sample_monitor() -> DrillMonitor {
-    let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(1.0, 0.0));
+    let mut monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &responses(1.0, 0.0));
     monitor.update(Duration::from_millis(200), &responses(0.5, 0.0), vec![]);
     monitor.update(Duration::from_millis(400), &responses(0.0, 0.1), vec![]);
     let unreachable = vec![UnreachableControl { cluster: "ap".into(), reason: "refused".into() }];
@@ -75,7 +75,7 @@ fn failure(importer: &str, before: &[(&str, f64)], during: &[(&str, f64)], has_r
         let row = FailoverRow { excluded: BTreeMap::new(), ..sample_row("shop/db", importer, clusters) };
         vec![(importer.to_owned(), vec![row])]
     };
-    let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(before));
+    let mut monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &responses(before));
     monitor.update(Duration::from_secs(1), &responses(during), vec![]);
     monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure()
 }
@@ -100,13 +100,26 @@ fn a_drill_passes_only_if_other_clusters_have_served_requests_and_none_had_to_st
 
 #[test]
 fn requests_that_moved_and_got_no_answer_fail_a_drill() {
-    let mut monitor = DrillMonitor::new(&"eu".parse().unwrap(), &responses(1.0, 0.0));
+    let mut monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &responses(1.0, 0.0));
     let mut waiting = responses(0.0, 0.0);
     waiting[0].1.truncate(1);
     waiting[0].1[0].clusters.iter_mut().for_each(|cluster| cluster.requests_per_second = 0.0);
     monitor.update(Duration::from_secs(1), &waiting, vec![]);
     let failure = monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure().unwrap();
     assert!(failure.starts_with("no other cluster has answered the requests for shop/cart"), "{failure}");
+}
+
+#[test]
+fn traffic_that_moves_between_drilled_clusters_has_not_left() {
+    let region = ["eu", "us"].map(|name| name.parse().unwrap()).into();
+    let served_by = |name| vec![("ap".into(), vec![sample_row("shop/cart", "ap", vec![sample_cluster(name, 1.0)])])];
+    let failure = |during| {
+        let mut monitor = DrillMonitor::new(&region, &served_by("eu"));
+        monitor.update(Duration::from_secs(1), &served_by(during), vec![]);
+        monitor.into_report("ap", Duration::from_secs(1), DrillEnd::Completed).failure()
+    };
+    assert!(failure("us").unwrap().starts_with("some traffic could not leave eu,us: shop/cart"));
+    assert_eq!(failure("ap"), None);
 }
 
 #[test]

@@ -1,0 +1,132 @@
+//! The findings of a simulation as text, under a heading for each consequence.
+
+use std::collections::HashSet;
+
+use isthmus_dashboard::api::{ReadinessFinding, ReadinessReport, ReadinessState};
+use isthmus_mesh::escape;
+use isthmus_output::{list::join_some, time_format::format_date_time};
+
+const SECTIONS: [(ReadinessState, &str); 5] = [
+    (ReadinessState::Loss, "what would fail"),
+    (ReadinessState::Unprotected, "what would be unprotected"),
+    (ReadinessState::Accepted, "what is accepted"),
+    (ReadinessState::Notice, "what may be intended"),
+    (ReadinessState::Unchecked, "what was not checked"),
+];
+
+/// A finding, with the scenarios that meet it if the text is about several.
+pub struct Entry<'a> {
+    pub finding: &'a ReadinessFinding,
+    pub scenarios: Vec<&'a str>,
+}
+
+/// Renders the findings of one scenario, as [`render`] does.
+pub fn render_report(report: &ReadinessReport, limit: usize) -> String {
+    let entries: Vec<_> = report.findings.iter().map(|finding| Entry { finding, scenarios: vec![] }).collect();
+    let mut text = render(&entries, limit);
+    if report.omitted > 0 {
+        text.push_str(&format!("\ncontrol has left out {} more findings, none of which is worse\n", report.omitted));
+    }
+    text
+}
+
+/// Renders up to `limit` findings under each heading. An empty line comes before each heading.
+pub fn render(entries: &[Entry<'_>], limit: usize) -> String {
+    let mut text = String::new();
+    for (state, heading) in SECTIONS {
+        let mut section: Vec<_> =
+            entries.iter().filter(|entry| entry.finding.state == state).map(render_entry).collect();
+        // Each service has its own finding about a cluster that was not checked, and they read alike.
+        let mut seen = HashSet::new();
+        section.retain(|rendered| seen.insert(rendered.clone()));
+        if section.is_empty() {
+            continue;
+        }
+        text.push_str(&format!("\n{heading}\n"));
+        text.extend(section.iter().take(limit).map(String::as_str));
+        if section.len() > limit {
+            let more = section.len() - limit;
+            text.push_str(&format!(
+                "and {more} more; `isthmus failover simulate` lists them with --down or --drained\n"
+            ));
+        }
+    }
+    text
+}
+
+fn render_entry(entry: &Entry<'_>) -> String {
+    let finding = entry.finding;
+    let mark = if finding.state.is_ready() { '-' } else { '!' };
+    let advice =
+        finding.accepted.as_ref().map_or_else(|| finding.remedy.clone(), |reason| format!("accepted: {reason}"));
+    let mut text = format!("{mark} {}\n", escape::line(&finding.text));
+    for detail in [circumstances(entry), advice].iter().filter(|detail| !detail.is_empty()) {
+        text.push_str(&format!("    {}\n", escape::line(detail)));
+    }
+    text
+}
+
+/// Returns what the sentence of a finding does not say.
+fn circumstances(Entry { finding, scenarios }: &Entry<'_>) -> String {
+    let mut parts = vec![];
+    if !scenarios.is_empty() {
+        let event = if finding.only_if_drained { "in a drain of" } else { "without" };
+        parts.push(format!("{event} {}", join_some(scenarios)));
+    }
+    if !finding.text.contains(&finding.call) {
+        parts.push(format!("calls to {}", finding.call));
+    }
+    if !finding.text.contains(&finding.object) && !finding.remedy.contains(&finding.object) {
+        parts.push(format!("see {}", finding.object));
+    }
+    let rate = finding.rps.filter(|_| finding.state != ReadinessState::Unchecked);
+    parts.extend(rate.map(|rate| format!("{rate:.1} requests per second")));
+    // A cluster can say anything about another cluster, so the reader must see who says it.
+    parts.extend(finding.reported_by.as_ref().map(|cluster| format!("found by {cluster}")));
+    parts.join("; ")
+}
+
+/// Returns the first of some findings in one line, and counts the others.
+pub fn summarize<'a>(mut findings: impl Iterator<Item = &'a ReadinessFinding>) -> Option<String> {
+    let first = escape::line(&findings.next()?.text);
+    Some(match findings.count() {
+        0 => first.into_owned(),
+        more => format!("{first} (and {more} more)"),
+    })
+}
+
+/// Says on how much a verdict rests.
+pub fn coverage(checked_calls: u64, calls_since_ms: Option<u64>) -> String {
+    let noun = if checked_calls == 1 { "call" } else { "different calls" };
+    let period =
+        calls_since_ms.map(|since_ms| format!(", seen since {}", format_date_time(since_ms))).unwrap_or_default();
+    format!("checked {checked_calls} {noun}{period}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::failover::forecast::unchecked;
+
+    #[test]
+    fn a_finding_names_its_call_object_and_remedy_and_stays_text() {
+        let mut denial = unchecked("west would deny\n! till".into(), "admit it\x1b[2J");
+        denial.state = ReadinessState::Loss;
+        denial.call = "orders:80".into();
+        denial.object = "AuthorizationPolicy shop/callers".into();
+        denial.reported_by = Some("eu".into());
+        let mut accepted = unchecked("db would wait".into(), "add a standby");
+        accepted.state = ReadinessState::Accepted;
+        accepted.accepted = Some("one primary".into());
+        let mut report = ReadinessReport::default();
+        report.findings = vec![denial, unchecked("ap is silent".into(), ""), accepted];
+        assert_eq!(
+            render_report(&report, 1),
+            "\nwhat would fail\n! west would deny\\n! till\n\
+             \x20   calls to orders:80; see AuthorizationPolicy shop/callers; found by eu\n\
+             \x20   admit it\\u001b[2J\n\
+             \nwhat is accepted\n- db would wait\n    accepted: one primary\n\
+             \nwhat was not checked\n! ap is silent\n"
+        );
+    }
+}
