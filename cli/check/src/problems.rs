@@ -11,6 +11,8 @@ use super::{finding::Finding, mesh_status::MeshStatus};
 pub const ROUTE: &str = "/api/v1/mesh";
 /// The subject of a full disk.
 pub const DISK: &str = "Disk";
+const READINESS: &str = "Failover readiness";
+const PUBLIC_CERTIFICATES: &str = "Public certificates";
 
 /// Returns the problems of the mesh. Only a problem of the checked cluster can be an error. `checks_authority` is true
 /// if another check reports the expiry of the local certificate authority.
@@ -41,12 +43,17 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "takenOver" | "lostMesh" | "joinFailing" | "copied" => ("Federation", true),
             "twoPrimaries" | "standbyOpen" | "residencyBroken" => ("Guarantees", true),
             "policyRejected" => ("Policies", false),
+            "standbyFails" | "standbyUnprotected" => (READINESS, false),
+            "unprotected" => (READINESS, true),
+            "publicCertificateExpiring" | "publicCertificateInvalid" => (PUBLIC_CERTIFICATES, false),
             // The checks of the mesh name these with more detail.
             "noPath" | "noQuorum" => continue,
             _ if !service.is_empty() => ("Services", false),
             _ => ("Mesh", false),
         };
-        if !seen.insert((kind, cluster, service)) {
+        // A standby can have several faults, each with its own remedy, and an ingress has several certificates.
+        let detail = matches!(subject, READINESS | PUBLIC_CERTIFICATES).then(|| text_at(problem, "/text"));
+        if !seen.insert((kind, cluster, service, detail)) {
             continue;
         }
         let observers: Vec<_> = list_at(problem, "/seen_from").iter().map(|name| text_at(name, "")).collect();
@@ -91,5 +98,13 @@ mod tests {
         let severities: Vec<_> = findings(&status, false).iter().map(|finding| finding.severity).collect();
         assert_eq!(severities, [Error, Warning, Warning, Warning, Error, Warning, Warning, Warning]);
         assert_eq!(findings(&status, true).len(), 7);
+    }
+
+    #[test]
+    fn each_fault_of_a_standby_is_a_warning_with_its_remedy() {
+        let texts = ["it denies till", "it lacks a host"];
+        let problems = texts.map(|text| json!({ "kind": "standbyFails", "text": text, "remedy": "repair it" }));
+        let status = MeshStatus { mesh: Some(json!({ "summary": { "problems": problems } })), ..MeshStatus::default() };
+        assert_eq!(findings(&status, false), texts.map(|text| Finding::warning(READINESS, text).remedy("repair it")));
     }
 }
