@@ -2,6 +2,7 @@
 
 mod dashboard;
 mod drills;
+mod readiness;
 mod switchover;
 
 use std::process::Output;
@@ -32,6 +33,7 @@ fn operations_are_started_shown_and_cancelled() {
     drain_is_active_and_shown_in_every_cluster(&mesh);
     simulation_matches_a_drain(&mesh);
     service_is_evacuated_pinned_and_restored(&mesh);
+    several_clusters_are_drained_and_drilled_together(&mesh);
 }
 
 #[test]
@@ -90,6 +92,11 @@ fn invalid_requests_are_rejected_with_a_remedy(mesh: &TestMesh) {
             &["cluster", "undrain", "us-west"],
             "no drain-us-west is in force in us-east; `isthmus failover operations` lists",
         ),
+        (&["cluster", "drain", "us-west", "mars"], "no cluster mars in this mesh"),
+        (
+            &["failover", "drill", "region:mars"],
+            "no region mars in this mesh; its regions are eu-west, us-east, us-west",
+        ),
         (&["cluster", "undrain", "mars"], "no cluster mars is a member of this mesh; its clusters are"),
         (
             &["cluster", "drain", "us-west", "--over", "2h", "--for", "1h"],
@@ -121,19 +128,22 @@ fn invalid_requests_are_rejected_with_a_remedy(mesh: &TestMesh) {
 }
 
 fn simulation_predicts_losses(mesh: &TestMesh) {
+    // The two other clusters offer everything that eu-west does.
+    eventually("all clusters have checked their readiness", || {
+        let ran = mesh.run(&["failover", "simulate", "--down", "eu-west", "--at", "eu-west", "--fail-on-loss"]);
+        let output = String::from_utf8_lossy(&ran.stdout).into_owned();
+        if ran.status.success() && output.contains("every service would be served") { Ok(()) } else { Err(output) }
+    });
     let output = mesh.run_ok(&["failover", "simulate", "--down", "us-west"]);
-    assert_contains(&output, &["if us-west were down", "that no cluster could serve", "only us-west can serve it"]);
+    assert_contains(&output, &["if us-west were down", "what would fail", "only us-west can serve it"]);
     assert_contains(&output, &["! the clients of us-west (", "are not included", "--drained us-west"]);
     let arguments = ["failover", "simulate", "--down", "us-west", "--fail-on-loss", "-o", "json"];
     let (output, error) = run_failing(mesh, &arguments);
-    assert!(error.contains("if us-west were down: no cluster could serve bookinfo/details for us-east"), "{error}");
+    assert_contains(&error, &["if us-west were down: ", "bookinfo/details"]);
     let outcome: Value = serde_json::from_str(&output).unwrap();
     let reviews = |row: &&Value| row["service"] == "bookinfo/reviews" && row["importer"] == "us-east";
     let row = outcome["services"].as_array().unwrap().iter().find(reviews).unwrap();
     assert!((row["then"]["us-east"].as_f64().unwrap() - 1.0).abs() < 1e-6, "{row}");
-    // The two other clusters offer everything that eu-west does.
-    let output = mesh.run_ok(&["failover", "simulate", "--down", "eu-west", "--fail-on-loss"]);
-    assert!(output.contains("every service would be served"), "{output}");
 }
 
 fn drain_is_active_and_shown_in_every_cluster(mesh: &TestMesh) {
@@ -184,7 +194,7 @@ fn drain_is_active_and_shown_in_every_cluster(mesh: &TestMesh) {
 }
 
 fn simulation_matches_a_drain(mesh: &TestMesh) {
-    let simulation = json(mesh, &["failover", "simulate", "--drained", "us-west"]);
+    let simulation = json(mesh, &["failover", "simulate", "--drained", "region:us-west"]);
     let forecasts = simulation["services"].as_array().unwrap();
     let has_drained_clients = forecasts.iter().any(|forecast| forecast["importer"] == "us-west");
     assert!(has_drained_clients, "the clients of a drained cluster are included: {simulation}");
@@ -280,6 +290,21 @@ fn service_is_evacuated_pinned_and_restored(mesh: &TestMesh) {
     );
     eventually("us-east uses the reviews of eu-west", || check_cluster_in_use(mesh, "us-east", "eu-west", 3));
     assert!(mesh.run_ok(&["service", "unpin", "reviews.bookinfo"]).contains("pin of bookinfo/reviews cancelled in "));
+}
+
+fn several_clusters_are_drained_and_drilled_together(mesh: &TestMesh) {
+    let drained = json(mesh, &["cluster", "drain", "region:us-west", "eu-west"]);
+    assert_eq!(drained["done"]["name"], "drain-eu-west", "{drained}");
+    assert_eq!(drained["operations"][1]["done"]["name"], "drain-us-west", "{drained}");
+    let output = mesh.run_ok(&["cluster", "undrain", "us-east,us-west,region:eu-west"]);
+    assert_contains(&output, &["drain of eu-west cancelled", "drain of us-west cancelled"]);
+
+    let mut drill = mesh.start(&["failover", "drill", "us-west", "eu-west", "--for", "1h", "--force"]);
+    drill.wait_for_line("isthmus cluster undrain eu-west,us-west");
+    mesh.run_ok(&["cluster", "undrain", "us-west"]);
+    let (_, output) = drill.wait();
+    assert_contains(&output, &["bookinfo/details: they stay", "drill of eu-west,us-west, ", "cancelled by another"]);
+    wait_for_no_operations(mesh);
 }
 
 fn wait_for_no_operations(mesh: &TestMesh) {

@@ -5,6 +5,7 @@ use std::{os::unix::process::CommandExt, process::Command};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::readiness;
 use crate::support::{TestMesh, eventually};
 
 const EAST: &str = "http://127.164.1.1:15070/";
@@ -18,6 +19,7 @@ fn the_dashboard_is_served_and_acts() {
     assert_eq!(mesh.run_ok(&["dashboard", "--no-browser", "--at", "us-west"]).trim(), WEST);
     page_is_compressed_and_cached();
     commands_show_what_the_page_shows(mesh);
+    readiness::protect_ratings(mesh, "us-east");
     invalid_actions_are_refused(EAST);
     traces_start_only_in_operated_clusters();
     tokens_are_listed_and_revoked(mesh);
@@ -28,6 +30,9 @@ fn the_dashboard_is_served_and_acts() {
     operation_has_the_proven_author(mesh, relay.last_line());
     relay.signal(Signal::INT);
     assert!(relay.wait().0);
+
+    let start = |operation: &Value| call(EAST, "POST", "operations", operation);
+    readiness::a_missing_guard_stops_only_a_drill_until_it_is_repaired(mesh, start);
 }
 
 pub fn wait_for_objective_of_echo(base: &str) {
@@ -105,6 +110,7 @@ fn invalid_actions_are_refused(base: &str) {
         .unwrap();
     for (field, value, reason) in [
         ("by", "someone", "unknown field `by`"),
+        ("force", "yes", "expected a boolean"),
         ("kind", "drain", "do not fit the kind drain"),
         ("cluster", "mars", "no cluster mars"),
         ("reason", &"x".repeat(9000), "may have 8192 bytes"),
