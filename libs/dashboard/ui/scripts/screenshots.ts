@@ -7,7 +7,7 @@ import { LocalMesh } from "../tests/support/mesh";
 const FIRST_NUMBER = 204;
 /** The plots need a past. */
 const [HEALTHY_MS, FAILED_MS] = [120_000, 50_000];
-/** A finding appears and ends within this time. */
+/** A finding appears within this time. */
 const FINDINGS_MS = 30_000;
 
 const browser = await chromium.launch(launchOptions);
@@ -22,17 +22,18 @@ async function shoot(name: string, address: string, selector: string, colorSchem
   await page.close();
 }
 
-try {
-  await mesh.ready();
-  mesh.configureRatings();
-  mesh.load("us-east", "productpage", "/productpage", 12);
-  mesh.load("us-west", "reviews", "/reviews/0", 8);
-  mesh.load("us-west", "ratings", "/ratings/0", 20);
-  mesh.load("us-east", "echo", "/", 5);
-  mesh.load("eu-west", "reviews", "/reviews/0", 6);
-  mesh.load("eu-west", "details", "/details/0", 9);
-  await sleep(HEALTHY_MS);
-  await shoot("simulation", "failover?down=us-west", ".capacity", "light", 720);
+/** Adds this part of the full load. */
+function addLoad(part: number) {
+  mesh.load("us-east", "productpage", "/productpage", 12 * part);
+  mesh.load("us-west", "reviews", "/reviews/0", 8 * part);
+  mesh.load("us-west", "ratings", "/ratings/0", 20 * part);
+  mesh.load("us-east", "echo", "/", 5 * part);
+  mesh.load("eu-west", "reviews", "/reviews/0", 6 * part);
+  mesh.load("eu-west", "details", "/details/0", 9 * part);
+}
+
+async function shootReadiness() {
+  addLoad(0.1);
   const repairs = [
     mesh.protect("us-east", "ratings", "ratings-callers", {
       rules: [{ from: [{ source: { serviceAccounts: ["bookinfo/bookinfo-reviews"] } }] }],
@@ -43,13 +44,25 @@ try {
     }),
   ];
   await sleep(FINDINGS_MS);
-  await shoot("readiness", "readiness?lost=region:eu-west", ".finding", "light", 720);
+  await shoot("readiness", "readiness?lost=region:eu-west", ".finding", "light", 730);
   for (const repair of repairs) repair();
-  await sleep(FINDINGS_MS);
+}
+
+async function shootOutage() {
+  addLoad(0.9);
+  await sleep(HEALTHY_MS);
+  await shoot("simulation", "failover?down=us-west", ".capacity", "light", 720);
   await mesh.run("cluster", "kill", "eu-west");
   await sleep(FAILED_MS);
   await shoot("mesh", "", "canvas", "dark", 900);
   await shoot("service", "services/bookinfo/ratings", "canvas", "light", 900);
+}
+
+try {
+  await mesh.ready();
+  mesh.configureRatings();
+  await shootReadiness();
+  if (!process.argv.includes("readiness")) await shootOutage();
 } finally {
   await browser.close();
   await mesh.stop();
