@@ -303,7 +303,7 @@ fn several_clusters_are_drained_and_drilled_together(mesh: &TestMesh) {
     drill.wait_for_line("isthmus cluster undrain eu-west,us-west");
     mesh.run_ok(&["cluster", "undrain", "us-west"]);
     let (_, output) = drill.wait();
-    assert_contains(&output, &["bookinfo/details: they stay", "drill of eu-west,us-west, ", "cancelled by another"]);
+    assert_contains(&output, &["requests for bookinfo/details", "drill of eu-west,us-west, ", "cancelled by another"]);
     wait_for_no_operations(mesh);
 }
 
