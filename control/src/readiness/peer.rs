@@ -41,6 +41,8 @@ struct Slot {
     content: Option<Content>,
     bytes: usize,
     is_current: bool,
+    /// True if the answer is only kept, and the query is not sent.
+    is_dormant: bool,
 }
 
 /// Another cluster.
@@ -69,7 +71,7 @@ impl Peer {
     pub(super) fn with_needs(needs: Vec<PackedNeeds>) -> Self {
         let slot = |needs: PackedNeeds| {
             let query = Query::Needs(needs.service.clone());
-            (query, Slot { bytes: encoded_size(&needs), content: Some(Content::Needs(needs)), is_current: false })
+            (query, Slot { bytes: encoded_size(&needs), content: Some(Content::Needs(needs)), ..Slot::default() })
         };
         Self { slots: needs.into_iter().map(slot).collect(), ..Self::default() }
     }
@@ -116,17 +118,20 @@ impl Peer {
         has_changed
     }
 
-    /// Sets the queries whose answers are needed, and forgets all other answers.
-    pub(super) fn set_queries(&mut self, queries: BTreeSet<Query>) {
+    /// Sets the queries whose answers are needed, and forgets all other answers except those to `kept`.
+    pub(super) fn set_queries(&mut self, queries: BTreeSet<Query>, kept: Vec<Query>) {
         let services: BTreeSet<_> = queries.iter().map(Query::service).collect();
         self.revisions.retain(|service, _| services.contains(service));
         self.uncompared.retain(|service| services.contains(service));
         let mut old = std::mem::take(&mut self.slots);
         let with_slot = |query| {
             let slot = old.remove(&query).unwrap_or_default();
-            (query, slot)
+            (query, Slot { is_dormant: false, ..slot })
         };
         self.slots = queries.into_iter().map(with_slot).collect();
+        for (query, slot) in kept.iter().filter_map(|query| old.remove_entry(query)) {
+            self.slots.insert(query, Slot { is_dormant: true, is_current: false, ..slot });
+        }
         self.may_have_queries = true;
     }
 
@@ -153,7 +158,8 @@ impl Peer {
         if !self.may_have_queries && self.uncompared.is_empty() {
             return None;
         }
-        let open = self.slots.iter().filter(|(_, slot)| !slot.is_current).map(|(query, _)| query.clone());
+        let open = self.slots.iter().filter(|(_, slot)| !slot.is_current && !slot.is_dormant);
+        let open = open.map(|(query, _)| query.clone());
         let queries = page(open.chain(self.uncompared.iter().cloned().map(Query::Revision)), REQUEST_PAGE_BYTES);
         self.may_have_queries = !queries.is_empty();
         self.may_have_queries.then_some(Request::Queries(queries))
@@ -227,7 +233,14 @@ impl Peer {
             let room = MAX_ANSWER_BYTES.saturating_sub(total - slot.bytes);
             let is_valid = |content: &Content| content.is_valid_for(query) && encoded_size(content) <= room;
             let content = reply.content.filter(is_valid).unwrap_or(Content::Invalid);
-            if slot.content.as_ref().is_some_and(|last| *last == content || has_lost_its_pods(last, &content)) {
+            let stays = match (&slot.content, &content) {
+                // The loss of all pods causes a failover, which is when their calls and protections matter most.
+                (Some(Content::Needs(last)), Content::Needs(next)) if last.has_pods && !next.has_pods => true,
+                // With a revision, a refusal only means that the local export has not arrived there yet.
+                (Some(Content::Needs(_)), Content::Refused) => reply.revision != 0,
+                (last, next) => last.as_ref() == Some(next),
+            };
+            if stays {
                 continue;
             }
             total -= slot.bytes;
@@ -238,9 +251,4 @@ impl Peer {
         }
         has_news
     }
-}
-
-/// The loss of all pods causes a failover, which is when their calls and their protections matter most.
-fn has_lost_its_pods(last: &Content, next: &Content) -> bool {
-    matches!((last, next), (Content::Needs(last), Content::Needs(next)) if last.has_pods && !next.has_pods)
 }

@@ -108,8 +108,9 @@ impl Rehearser {
             summary: Part::new(judgement.summary(selection, revisions.cluster)),
             findings: judgement.findings.into_iter().collect(),
         });
-        for (cluster, peer) in &mut self.peers {
-            peer.set_queries(judgement.queries.remove(cluster).unwrap_or_default());
+        let kept: Vec<_> = self.peers.keys().map(|cluster| selection.irreplaceable(cluster)).collect();
+        for ((cluster, peer), kept) in self.peers.iter_mut().zip(kept) {
+            peer.set_queries(judgement.queries.remove(cluster).unwrap_or_default(), kept);
         }
         self.share_answers();
         self.collect_needs();

@@ -75,6 +75,15 @@ impl Selection<'_> {
         chosen
     }
 
+    /// Returns the queries for the needs that a failed cluster could not tell again. They are kept even while the local
+    /// cluster does not export the service, because an operator may withdraw an export during a failover and restore it.
+    pub(super) fn irreplaceable(self, cluster: &ClusterName) -> Vec<Query> {
+        let services = self.peers.get(cluster).into_iter().flat_map(Peer::needs).map(|needs| &needs.service);
+        let failed = services.filter(|service| !self.is_serving(service, cluster));
+        let exported = failed.filter(|service| self.inputs.exporters(service).any(|exporter| exporter == cluster));
+        exported.cloned().map(Query::Needs).collect()
+    }
+
     fn tiers(&self, service: &ServiceName) -> Option<&TierList> {
         self.inputs.failover.get(service).map(|failover| &*failover.tier_list)
     }

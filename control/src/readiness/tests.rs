@@ -87,13 +87,17 @@ fn a_new_pod_repeats_only_the_questions_about_its_service_and_no_other_cluster_j
 }
 
 #[test]
-fn the_protections_of_a_cluster_outlast_its_pods_its_loss_and_a_restart_until_it_leaves() {
+fn the_protections_of_a_cluster_outlast_its_pods_its_loss_a_withdrawn_export_and_a_restart_until_it_leaves() {
     let mut fleet = shop();
     fleet.cluster("east").authorize("orders", NO_ADMIN);
     fleet.run();
     let found = fleet.cluster("west").findings(Severity::Unprotected);
     assert_has(&found, &["shop/orders", "east"]);
     fleet.cluster("east").pods = Default::default();
+    fleet.run();
+    fleet.cluster("west").withdraw("orders");
+    fleet.run();
+    fleet.cluster("west").export("orders", "");
     fleet.run();
     fleet.cluster("east").conduct = Conduct::Silent;
     let stored = fleet.cluster("west").rehearser.unsaved_needs().unwrap();
@@ -160,7 +164,7 @@ fn needs_of_another_service_than_was_asked_for_are_invalid() {
     let [orders, stock] = ["shop/orders", "shop/stock"].map(|name| Query::Needs(name.parse().unwrap()));
     let mut peer = Peer::default();
     peer.announce(fleet.cluster("east").announcement());
-    peer.set_queries([stock.clone()].into());
+    peer.set_queries([stock.clone()].into(), vec![]);
     peer.poll_request(Duration::ZERO).unwrap();
     peer.handle_response(fleet.cluster("east").respond("west", &Request::Queries(vec![orders])), Duration::ZERO);
     assert_eq!(peer.content(&stock), Some(&Content::Invalid));

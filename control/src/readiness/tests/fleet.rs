@@ -100,6 +100,10 @@ impl Cluster {
         self.apply("multicluster.x-k8s.io/v1alpha1", "ServiceExport", app, spec)
     }
 
+    pub(super) fn withdraw(&mut self, app: &str) {
+        Arc::make_mut(&mut self.sources.objects).remove(&format!("ServiceExport-{app}.yaml"));
+    }
+
     pub(super) fn authorize(&mut self, app: &str, spec: &str) -> &mut Self {
         let spec = format!("selector: {{matchLabels: {{app: {app}}}}}, {spec}");
         self.apply("security.istio.io/v1", "AuthorizationPolicy", app, &spec)

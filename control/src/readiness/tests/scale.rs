@@ -23,8 +23,8 @@ use crate::{
 const CLUSTERS: usize = 100;
 const SERVICES: usize = 300;
 const LOCAL: &str = "r0-0";
-/// The first rehearsals fill memory that the compilers have freed, so the last one shows the cost.
-const ROUNDS: usize = 4;
+/// The first rehearsal also builds the other clusters, and reuses freed memory. The later ones show the cost.
+const ROUNDS: usize = 3;
 
 fn cluster(name: &str, with_calls: bool) -> Cluster {
     let mut cluster = Cluster::new(name);
