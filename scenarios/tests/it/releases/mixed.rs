@@ -57,6 +57,9 @@ async fn works_together(release: &Release, first_number: u8, released: &[&str]) 
     wait_until_served_by(&mesh, "eu-west", "details", &["us-west"]).await;
     wait_until_served_by(&mesh, "us-west", "ratings", &["us-east", "eu-west"]).await;
     a_headless_export_is_called_by_both_builds(&mesh, released).await;
+    if !release.is_at_least("0.5.0") {
+        clusters_that_cannot_rehearse_are_not_checked(&mesh, released).await;
+    }
     drain_applies_everywhere(&mesh, "us-east", "eu-west", &binary_of("us-east")).await;
     drain_applies_everywhere(&mesh, "us-west", "us-west", &binary_of("us-west")).await;
     if release.is_at_least("0.4.0") {
@@ -110,6 +113,21 @@ async fn a_headless_export_is_called_by_both_builds(mesh: &RunningMesh, released
     for client in &current[1..] {
         wait_for(client, &pod).await;
         resolve(mesh, client, &pod).await.expect("the name of the pod resolves");
+    }
+}
+
+async fn clusters_that_cannot_rehearse_are_not_checked(mesh: &RunningMesh, released: &[&str]) {
+    let current = CLUSTERS.into_iter().find(|cluster| !released.contains(cluster)).expect("a cluster runs this build");
+    for cluster in released {
+        eventually(&format!("{current} lists {cluster} as not checked"), TIMEOUT, || async {
+            let forecast = admin::get_json(mesh.control(current), &format!("/api/v1/forecast?down={current}")).await?;
+            let findings = forecast["readiness"]["findings"].as_array().into_iter().flatten();
+            let unchecked = findings.filter(|finding| finding["state"] == "unchecked");
+            let mut texts = unchecked.filter_map(|finding| finding["text"].as_str());
+            anyhow::ensure!(texts.any(|text| text.starts_with(&format!("{cluster}, which runs"))), "{forecast}");
+            Ok(())
+        })
+        .await;
     }
 }
 
