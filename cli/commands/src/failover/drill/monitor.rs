@@ -43,9 +43,12 @@ struct ServiceTraffic {
 }
 
 impl ServiceTraffic {
-    fn proof(&self) -> Proof {
+    fn proof(&self, end: &DrillEnd) -> Proof {
         let has_traffic = self.requests > 0.0 || self.open.is_some_and(|count| count.open > count.to_pods);
+        // Denials and rejections are answers too. Only control counts them, and stops the drill for them.
+        let is_in_doubt = matches!(end, DrillEnd::Aborted { .. }) || self.has_error_increase();
         match self.moved_after {
+            Some(_) if self.is_served_elsewhere && is_in_doubt => Proof::Unproved,
             Some(_) if self.is_served_elsewhere => Proof::Served,
             Some(_) if self.rate_before.requests >= MIN_STEADY_RATE => Proof::Unanswered,
             None if self.is_private => Proof::Private,
@@ -221,7 +224,8 @@ impl DrillMonitor {
     pub fn into_report(self, origin_cluster: &str, elapsed: Duration, end: DrillEnd) -> Report {
         let error_increases = self.error_increases();
         let open_connections = self.open_connections();
-        let importers = self.importers.into_iter().map(|(importer, traffic)| traffic.into_report(importer)).collect();
+        let importers =
+            self.importers.into_iter().map(|(importer, traffic)| traffic.into_report(importer, &end)).collect();
         Report {
             cluster: Vec::from_iter(self.drilled.iter().map(String::as_str)).join(","),
             clusters: self.drilled,
@@ -266,7 +270,7 @@ impl DrillMonitor {
 }
 
 impl ImporterTraffic {
-    fn into_report(self, importer: String) -> ImporterReport {
+    fn into_report(self, importer: String, end: &DrillEnd) -> ImporterReport {
         let drilled = || self.services.iter().filter(|(_, service)| service.used_drilled_cluster);
         let moved = drilled().filter(|(_, service)| service.moved_after.is_some());
         let moves = drilled().map(|(name, service)| ServiceMove {
@@ -274,7 +278,7 @@ impl ImporterTraffic {
             before: service.before.clone(),
             during: service.current.clone(),
             moved_after_seconds: service.moved_after.map(|after| after.as_secs_f64()),
-            proof: service.proof(),
+            proof: service.proof(end),
         });
         ImporterReport {
             importer,

@@ -154,6 +154,8 @@ pub struct ServiceMove {
 pub enum Proof {
     /// Other clusters have served them.
     Served,
+    /// Other clusters have answered them, but the drill was stopped, or more of their requests failed.
+    Unproved,
     /// Their traffic could not leave the drilled cluster.
     Stayed,
     /// They were calling when it moved, and have had no answer since.
@@ -211,7 +213,8 @@ impl Report {
 
     /// Returns the services that used the drilled cluster, and had no traffic from any cluster.
     pub fn untested_services(&self) -> Vec<&str> {
-        let tested = &self.services_with(Proof::Served) | &self.services_with(Proof::Stayed);
+        let with_traffic = [Proof::Served, Proof::Unproved, Proof::Stayed];
+        let tested = with_traffic.into_iter().flat_map(|proof| self.services_with(proof)).collect();
         self.services_with(Proof::NoTraffic).difference(&tested).copied().collect()
     }
 

@@ -120,6 +120,7 @@ fn service_table(report: &Report) -> String {
                 moved_after.map_or_else(|| "did not move".into(), |seconds| format!("{seconds:.1} s")),
                 match service.proof {
                     Proof::Served => "served elsewhere",
+                    Proof::Unproved => "! not proved",
                     Proof::Stayed => "! could not leave",
                     Proof::Unanswered => "! no answer",
                     Proof::NoTraffic => "no traffic",
@@ -168,7 +169,7 @@ mod tests {
         let cells = |line: usize| text.lines().nth(line).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(cells(1), "drill of eu, 1.4 s: STOPPED because of us: 10 % fail");
         assert_eq!(cells(3), "us 1/2 0.4 s 28 0.0 % 1 (4.3 %) 12 4 ms");
-        assert_eq!(cells(6), "shop/cart us eu 100 % us 100 % 0.4 s served elsewhere");
+        assert_eq!(cells(6), "shop/cart us eu 100 % us 100 % 0.4 s ! not proved");
         assert_eq!(cells(7), "shop/only us eu 100 % eu 100 % did not move ! could not leave");
         assert!(cells(8).starts_with("! rate limits sent some requests to other clusters"), "{text}");
         assert_eq!(cells(9), "! control of ap did not answer every query: refused");
