@@ -71,7 +71,8 @@ impl Dashboard {
     ) -> Result<Router, Error> {
         let Self { observer, reconciler, exchange, access } = self;
         let (common, is_in_pod) = (&config.common, config.kubernetes.is_some());
-        let calls = Calls { cluster: common.cluster.clone(), reconciler, exchange, rehearsal: observer.rehearsal.clone() };
+        let calls =
+            Calls { cluster: common.cluster.clone(), reconciler, exchange, rehearsal: observer.rehearsal.clone() };
         tasks.spawn(calls.clone().serve(drain.clone()));
         let views = views::routes(observer.clone());
         let api = views

@@ -8,6 +8,9 @@ metric_catalog! {
     /// How many times faster than allowed the mesh spends an error budget, over `5m`, `30m`, `1h` or `6h`. It is 0
     /// without requests. At most 500 services are named.
     SLO_BURN_RATE: GaugeVec = "isthmus_slo_burn_rate" { service, objective, window };
+    /// Pages of questions about failover readiness that were sent to other clusters: `answered` or `failed`. It stands
+    /// still while nothing changes.
+    READINESS_QUESTIONS: IntCounterVec = "isthmus_control_readiness_questions_total" { outcome };
     /// 1 while the local federation member accepts statements.
     MEMBER_UP: IntGauge = "isthmus_control_member_up";
     /// Connected proxies and gateways.
