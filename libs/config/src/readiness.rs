@@ -13,9 +13,9 @@
 //! | module | content |
 //! | --- | --- |
 //! | `digest`, `fault` | what stands for a value in an answer; a finding before it has its service |
-//! | `configuration`, `pods` | one cluster, and the kinds of pods that it has for a service |
+//! | `published`, `configuration`, `pods` | one cluster, with the public hosts and the kinds of pods of each service |
 //! | `clauses`, `policies`, `tokens`, `filters` | AuthorizationPolicies, JWT rules and filters in a form that can be compared |
-//! | `guards` | the protections of one port, and what a standby lacks of them |
+//! | `guards`, `visitors` | the protections of a port or a public host, and what a standby lacks of them |
 //! | `destination`, `routes` | where the routes of a caller lead a call |
 //! | `answer`, `admission`, `probe` | the second question: its messages, its answer, and the findings |
 //! | `rehearsal` | the findings and probes for the calls of local workloads |
@@ -34,11 +34,13 @@ mod needs;
 mod pods;
 mod policies;
 mod probe;
+mod published;
 mod rehearsal;
 mod routes;
 mod standby;
 mod tokens;
 mod usage;
+mod visitors;
 
 pub use self::{
     answer::{Admission, Answer, Question},

@@ -245,7 +245,7 @@ impl<'a> Explainer<'a> {
         if let Some((name, subset)) = subset.and_then(|name| known.service.subsets.get_key_value(name)) {
             self.step("subset", &subset.origin, format!("{name}: {}", describe::labels(&subset.labels)));
             labels.clone_from(&subset.labels);
-            let remote = known.remote.values().flatten().map(|group| &group.labels);
+            let remote = known.remote().values().flatten().map(|group| &group.labels);
             missing_labels(&subset.labels, known.local.iter().map(|one| &one.labels).chain(remote))
                 .map_or(Ok(()), Err)?;
         }
@@ -297,7 +297,7 @@ impl<'a> Explainer<'a> {
         let usable = |group: &Group| if known.is_in(subset, &group.labels) { u64::from(group.usable) } else { 0 };
         let is_reached = |cluster| scope == HostScope::ClusterSet && self.is_in_a_tier(&known.service.name, cluster);
         let remote =
-            known.remote.iter().filter(|(cluster, _)| is_reached(cluster) && known.port_leads_to(port, cluster));
+            known.remote().iter().filter(|(cluster, _)| is_reached(cluster) && known.port_leads_to(port, cluster));
         let remote = remote.map(|(cluster, groups)| (cluster.to_string(), groups.iter().map(usable).sum()));
         remote.chain([(self.view.cluster().to_owned(), local.count() as u64)]).collect()
     }

@@ -102,7 +102,7 @@ pub fn endpoints(view: &ProxyView) -> Vec<Value> {
                     "subsets": subsets(&one.labels), "labels": one.labels,
                 })
             }));
-            for (cluster, groups) in known.remote.iter().filter(|(cluster, _)| known.port_leads_to(port, cluster)) {
+            for (cluster, groups) in known.remote().iter().filter(|(cluster, _)| known.port_leads_to(port, cluster)) {
                 rows.extend(groups.iter().map(|group| {
                     json!({
                         "host": host, "port": port, "cluster": cluster, "zone": group.zone, "name": null,

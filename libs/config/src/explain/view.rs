@@ -36,12 +36,22 @@ pub struct KnownService {
     pub service: Service,
     pub(crate) definition: Option<HostDefinition>,
     pub(crate) local: Vec<Endpoint>,
-    pub(crate) remote: BTreeMap<ClusterName, Vec<Group>>,
+    /// Its [`Resource::Endpoints`]. It is shared, because it may have the groups of a hundred clusters.
+    endpoints: Option<Arc<Resource>>,
     /// `None`: the service says it all.
     pub(crate) import: Option<Import>,
 }
 
 impl KnownService {
+    /// Returns its endpoints in other clusters.
+    pub(crate) fn remote(&self) -> &BTreeMap<ClusterName, Vec<Group>> {
+        static NONE: BTreeMap<ClusterName, Vec<Group>> = BTreeMap::new();
+        match self.endpoints.as_deref() {
+            Some(Resource::Endpoints(endpoints)) => &endpoints.remote,
+            _ => &NONE,
+        }
+    }
+
     /// Returns its full host name.
     #[must_use]
     pub fn host(&self, scope: HostScope) -> String {
@@ -209,9 +219,10 @@ impl ProxyView {
             }
             _ => return None,
         };
-        let (mut local, remote) = match self.resource(&format!("endpoints/{}", service.name)) {
-            Some(Resource::Endpoints(endpoints)) => (endpoints.local.clone(), endpoints.remote.clone()),
-            _ => Default::default(),
+        let endpoints = self.resources.get(format!("endpoints/{}", service.name).as_str()).cloned();
+        let mut local = match endpoints.as_deref() {
+            Some(Resource::Endpoints(endpoints)) => endpoints.local.clone(),
+            _ => vec![],
         };
         if let Some(Resource::UnmeshedEndpoints(more)) = self.resource(&format!("unmeshed/{}", service.name)) {
             local.extend_from_slice(&more.endpoints);
@@ -223,7 +234,7 @@ impl ProxyView {
             Some(Resource::Import(import)) => Some(Import::clone(import)),
             _ => None,
         };
-        Some(KnownService { service, definition, local, remote, import })
+        Some(KnownService { service, definition, local, endpoints, import })
     }
 
     fn routed(&self, service: &Service) -> Service {

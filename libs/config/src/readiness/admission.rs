@@ -69,7 +69,7 @@ impl Configuration {
     fn reached_pods(&self, known: &KnownService, question: &Question) -> Vec<Pods> {
         let Question { service, port, labels, .. } = question;
         if known.local.is_empty() {
-            let groups = known.remote.values().flatten().take(1);
+            let groups = known.remote().values().flatten().take(1);
             return groups
                 .map(|one| Pods::assumed(service.clone(), String::new(), one.labels.clone(), [].into()))
                 .collect();

@@ -119,6 +119,10 @@ impl Clause {
         self.0.iter().filter(|term| !is_kept(term)).map(|term| term.topic).min()
     }
 
+    pub(super) fn tests_token(&self) -> bool {
+        self.0.iter().any(|term| term.topic == Topic::Token)
+    }
+
     /// Returns true if only requests with a token can match.
     pub(super) fn needs_token(&self) -> bool {
         self.0.iter().any(|term| term.topic == Topic::Token && !term.not)

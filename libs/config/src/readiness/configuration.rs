@@ -6,12 +6,13 @@ use std::{
 };
 
 use isthmus_mesh::{
-    model::{Endpoint, Resource, proxy::Proxy},
+    model::{Endpoint, Resource, ingress::Ingress, proxy::Proxy},
     name::{ClusterName, EndpointId, HostScope, MeshDomain, ServiceName},
     readiness::Caller,
     request::{authorization::TrustDomains, external_hosts::ExternalHosts},
 };
 
+use super::published::{self, GatewayHost, Published};
 use crate::{
     compile::{AcceptedLosses, Compilation, FailoverByService, Files, Resources, WorkloadSet},
     explain::{KnownService, ProxyView},
@@ -35,6 +36,7 @@ pub struct Configuration {
     files: Arc<Files>,
     workloads: WorkloadSet,
     entries: Mutex<EntryIndexes>,
+    published: OnceLock<Published>,
     ambient_pods: OnceLock<BTreeSet<EndpointId>>,
     /// The RequestAuthentications by issuer.
     authentications: OnceLock<BTreeMap<String, Vec<Arc<Object>>>>,
@@ -56,6 +58,7 @@ impl Configuration {
             files: Arc::clone(compilation.files()),
             workloads: compilation.workloads().clone(),
             entries: Mutex::default(),
+            published: OnceLock::new(),
             ambient_pods: OnceLock::new(),
             authentications: OnceLock::new(),
         })
@@ -91,10 +94,17 @@ impl Configuration {
         let (name, scope) = ServiceName::from_host(host)?;
         let has_endpoint = |known: KnownService| {
             let reaches_remote = scope == HostScope::ClusterSet || known.service.global;
-            known.local.iter().any(|one| one.state.is_usable()) || reaches_remote && !known.remote.is_empty()
+            known.local.iter().any(|one| one.state.is_usable()) || reaches_remote && !known.remote().is_empty()
         };
         let is_alias = self.view.resource(&format!("external/{name}")).is_some();
         (!is_alias && !self.view.service(&name).is_some_and(has_endpoint)).then_some(name)
+    }
+
+    /// Returns the hosts that lead to a service at an ingress, each with its Gateway.
+    pub(super) fn published(&self, service: &ServiceName, ingress: &Caller) -> Vec<(&GatewayHost, &Ingress)> {
+        let all = self.published.get_or_init(|| published::index(&self.resources)).get(service).into_iter().flatten();
+        let served = all.filter(|(_, gateway)| gateway.selects(&ingress.namespace, &ingress.labels));
+        served.map(|(host, gateway)| (host, &**gateway)).collect()
     }
 
     pub(super) fn trust_domains(&self, aliases: &[String]) -> TrustDomains {

@@ -121,11 +121,13 @@ impl Destination {
             let usable = self.known.local.iter().filter(|endpoint| endpoint.state.is_usable());
             return usable.map(|endpoint| place_of(endpoint, cluster)).collect();
         }
-        let region = match configuration.view.resource(&format!("cluster/{cluster}")) {
+        // Only a subset can ask for the region, and most calls have none.
+        let key = (!self.labels.is_empty()).then(|| format!("cluster/{cluster}"));
+        let region = match key.and_then(|key| configuration.view.resource(&key)) {
             Some(Resource::Cluster(remote)) => &remote.region,
             _ => "",
         };
-        let groups = self.known.remote.get(cluster).into_iter().flatten().filter(|group| group.usable > 0);
+        let groups = self.known.remote().get(cluster).into_iter().flatten().filter(|group| group.usable > 0);
         groups
             .map(|group| Place { cluster: cluster.as_str(), region, zone: &group.zone, labels: &group.labels })
             .collect()
@@ -151,7 +153,7 @@ impl Destination {
                     format!("run pods with {} in {cluster}, or change the route", describe::labels(&self.labels));
                 Fault::loss(lacks, origin, reason, remedy)
             }
-            _ if !self.fails_over && !self.known.remote.is_empty() => {
+            _ if !self.fails_over && !self.known.remote().is_empty() => {
                 let reason = format!("that name stays in {cluster}, where {object} has no ready endpoint");
                 Fault::loss(
                     lacks,

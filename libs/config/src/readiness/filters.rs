@@ -29,7 +29,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 pub(super) struct Request<'a> {
     pub(super) pods: &'a Pods,
     pub(super) direction: Direction,
-    /// The name of the called service in its cluster.
+    /// The name of the called service in its cluster, or the public host at an ingress.
     pub(super) host: &'a str,
     pub(super) port: u16,
     pub(super) caller: Option<&'a SpiffeId>,
@@ -108,7 +108,7 @@ impl<'a> Request<'a> {
 
     fn as_call(&self) -> Call<'a> {
         let Self { pods, direction, host, port, caller, method } = *self;
-        let target_port = if direction == Direction::Inbound { pods.target(port) } else { port };
+        let target_port = if direction == Direction::Outbound { port } else { pods.target(port) };
         let arrival = Arrival {
             direction,
             service: Some(host),
@@ -124,7 +124,9 @@ impl<'a> Request<'a> {
 
     fn knows(&self, property: &Property) -> bool {
         match property {
-            Property::Host | Property::Port | Property::TargetPort | Property::Gateway | Property::RouteTable => true,
+            Property::Port | Property::TargetPort => true,
+            Property::Host => !self.host.starts_with('*'),
+            Property::Gateway | Property::RouteTable => self.direction != Direction::Ingress,
             Property::Caller => self.caller.is_some(),
             Property::Header(name) => name == ":method" && !self.method.is_empty(),
             _ => false,

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use isthmus_mesh::{
     model::{
-        filter::Action,
+        filter::{Action, Direction},
         is_default,
         security::{MtlsMode, authorization::Attribute},
     },
     name::ClusterName,
     readiness::{Kind, Severity},
-    request::authorization::Call,
+    request::{authorization::Call, route::RequestHead},
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,9 @@ pub(super) struct Guards {
     strict: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     policies: Policies,
+    /// At an ingress, the policies that deny all visitors or lack their provider.
+    #[serde(skip_serializing_if = "is_default")]
+    closed_by: Option<String>,
     /// A CUSTOM policy whose provider lets requests pass when it fails.
     #[serde(skip_serializing_if = "is_default")]
     fails_open: Option<String>,
@@ -46,18 +49,32 @@ pub(super) struct Guards {
 
 impl Guards {
     pub(super) fn new(configuration: &Configuration, pods: &Pods, port: u16, is_http: bool) -> Self {
+        Self::for_request(configuration, &Request::inbound(pods, &pods.service.cluster_host(), port), is_http)
+    }
+
+    pub(super) fn for_request(configuration: &Configuration, request: &Request<'_>, is_http: bool) -> Self {
+        let Request { pods, host, port, direction, .. } = *request;
+        let is_public = direction == Direction::Ingress;
         let applied = configuration.applied(pods, port);
         let target = pods.target(port);
-        let head = bare_request("", target);
+        let head = RequestHead { authority: host, ..bare_request("", target) };
         let call = Call { port: target, http: is_http.then_some(&head), ..Call::default() };
-        let residual = configuration.residual(&applied, &call, &|attribute, _| *attribute == Attribute::Port);
+        let residual = configuration.residual(&applied, &call, &|attribute, _| match attribute {
+            // The rules of an ingress for its other hosts do not concern this host.
+            Attribute::Host => is_public && !host.starts_with('*'),
+            _ => *attribute == Attribute::Port,
+        });
+        let is_undefined = |provider: &str| !applied.settings().authorizers.contains_key(provider);
+        let broken = residual.custom.iter().find(|rule| rule.policy.provider().is_some_and(is_undefined));
+        let closed_by = residual.denied_by().or(broken.map(|rule| std::slice::from_ref(&rule.policy)));
         let mtls = applied.mtls(Some(target));
-        let strict = mtls.origin.filter(|_| mtls.mode == MtlsMode::Strict);
+        let strict = mtls.origin.filter(|_| mtls.mode == MtlsMode::Strict && !is_public);
         let fails_open = residual.custom.iter().find(|rule| {
             let authorizer = rule.policy.provider().and_then(|provider| applied.settings().authorizers.get(provider));
             authorizer.is_some_and(|authorizer| authorizer.status_on_error().is_none())
         });
         let mut guards = Self {
+            closed_by: closed_by.filter(|_| is_public).map(policies::name),
             fails_open: fails_open.map(|rule| policies::name(&[rule.policy])),
             strict: strict.map(|name| format!("PeerAuthentication {name}")),
             policies: Policies::new(&residual, MAX_CLAUSE_BYTES, configuration),
@@ -66,11 +83,13 @@ impl Guards {
         if !is_http {
             return guards;
         }
-        for rule in applied.jwt_rules(Some(target)) {
+        // The JWT rules of an ingress are for all its hosts, and most of these need no token.
+        let uses_tokens = !is_public || guards.policies.may_test_token();
+        for rule in applied.jwt_rules(Some(target)).filter(|rule| uses_tokens || rule.required) {
             let object = configuration.authentication(&rule.issuer, pods.service.namespace(), &pods.labels);
             guards.tokens.insert(TokenRule::new(rule, object, configuration));
         }
-        for filter in Request::inbound(pods, &pods.service.cluster_host(), port).filters(configuration) {
+        for filter in request.filters(configuration) {
             guards.filters.extend(GuardingFilter::new(filter));
             if let Action::Authenticate(own) = &filter.action {
                 let rules = own.provider_sets.iter().flatten();
@@ -78,6 +97,19 @@ impl Guards {
             }
         }
         guards
+    }
+
+    /// Returns a fault if an ingress with these guards would deny the visitors of the cluster `serving`.
+    pub(super) fn closed(&self, today: &Self, serving: &ClusterName) -> Option<Fault> {
+        let by_token = self.policies.demanding_token().filter(|_| today.policies.demanding_token().is_none());
+        let object = self.closed_by.as_ref().or(by_token).filter(|_| today.closed_by.is_none())?;
+        let reason = format!("would deny visitors that {serving} admits, because of {object}");
+        Some(Fault::loss(
+            Kind::Authorization,
+            object,
+            reason,
+            format!("make {object} admit them, or define its provider"),
+        ))
     }
 
     /// Returns what these guards lack of those in the cluster `serving`.

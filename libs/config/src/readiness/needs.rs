@@ -20,6 +20,7 @@ use super::{
     pods::{Pods, lasting},
     routes::{Branch, Router, taken},
     usage::Usage,
+    visitors::GuardedHosts,
 };
 use crate::{compile::is_ignored_label, explain::KnownService};
 
@@ -38,6 +39,8 @@ pub struct Needs {
     /// The calls of ingresses to the service, each with the answer of the local pods.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) visits: BTreeSet<(Caller, Call, Answer)>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) public_hosts: BTreeSet<GuardedHosts>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) is_incomplete: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -116,6 +119,7 @@ impl Configuration {
             service: service.clone(),
             workloads: BTreeMap::new(),
             visits: BTreeSet::new(),
+            public_hosts: BTreeSet::new(),
             is_incomplete: false,
             accepted,
         };
@@ -138,7 +142,8 @@ impl Configuration {
         Some(needs)
     }
 
-    /// Adds the calls of local ingresses to the service. When its visitors move, another ingress makes these calls.
+    /// Adds the calls of local ingresses to the service, and the protections of its public hosts. When its visitors move,
+    /// another ingress needs both.
     pub fn add_visits<'a>(&self, needs: &mut Needs, calls: impl IntoIterator<Item = (&'a Caller, &'a Call)>) {
         for (ingress, call) in calls {
             let view = self.view_of(ingress);
@@ -148,9 +153,12 @@ impl Configuration {
             let mut ingress = ingress.clone();
             ingress.address = None;
             ingress.labels.retain(|name, _| name.starts_with("isthmus.dev/") || !is_ignored_label(name));
+            needs.public_hosts.extend(self.guarded_hosts(&needs.service, &ingress));
             needs.visits.insert((ingress, portable(call), self.answer(&question)));
         }
-        while needs.validate().is_err() && needs.visits.pop_last().is_some() {
+        if needs.validate().is_err() {
+            needs.visits.clear();
+            needs.public_hosts.clear();
             needs.is_incomplete = true;
         }
     }

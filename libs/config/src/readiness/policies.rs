@@ -81,6 +81,10 @@ impl Policies {
         policies
     }
 
+    pub(super) fn may_test_token(&self) -> bool {
+        self.whole.is_some() || self.deny.values().chain(self.allow.values()).flatten().any(Clause::tests_token)
+    }
+
     /// Returns the objects that deny every request without a token.
     pub(super) fn demanding_token(&self) -> Option<&String> {
         let allowing = self.allow.iter().find(|(_, all)| !all.is_empty() && all.iter().all(Clause::needs_token));

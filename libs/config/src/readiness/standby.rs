@@ -1,7 +1,6 @@
 //! Judges the needs of another cluster by the local configuration.
 
 use isthmus_mesh::{
-    model::Resource,
     name::{ClusterName, HostScope},
     readiness::{Call, Caller, Kind, Severity},
 };
@@ -20,6 +19,7 @@ use super::{
     rehearsal::{MAX_CLUSTERS, Rehearsal, able, to_ask, unfit},
     routes::{Branch, Router},
     usage::Usage,
+    visitors::GuardedHosts,
 };
 use crate::explain::KnownService;
 
@@ -54,6 +54,7 @@ impl Configuration {
         for (ingress, call, today) in &needs.visits {
             standby.judge_visit(ingress, call, today);
         }
+        needs.public_hosts.iter().for_each(|hosts| standby.judge_ingress(hosts));
         standby.rehearsal.sorted()
     }
 }
@@ -108,10 +109,7 @@ impl Standby<'_> {
     /// Asks whether the service would admit the local ingress. Each ingress reports for itself which hosts it can serve.
     fn judge_visit(&mut self, ingress: &Caller, call: &Call, today: &Answer) {
         let configuration = self.configuration;
-        let mut gateways = configuration.resources.with_prefix("ingress/").map(|(_, resource)| &**resource);
-        if !gateways
-            .any(|one| matches!(one, Resource::Ingress(one) if one.selects(&ingress.namespace, &ingress.labels)))
-        {
+        if configuration.published(&self.subject.service, ingress).is_empty() {
             return;
         }
         let view = configuration.view_of(ingress);
@@ -128,6 +126,18 @@ impl Standby<'_> {
                 subject,
                 origin,
             });
+        }
+    }
+
+    fn judge_ingress(&mut self, wanted: &GuardedHosts) {
+        let Subject { service, cluster, .. } = &self.subject;
+        for (mut fault, host) in self.configuration.ingress_faults(service, wanted, self.serving) {
+            let call = format!("{}:{}", host.name, host.port);
+            let mut subject = Subject { caller: wanted.ingress.name.clone(), call, ..self.subject.clone() };
+            subject.condition.callers_in = Some(cluster.clone());
+            fault.remedy = format!("in {cluster}, {}", fault.remedy);
+            let beginning = format!("the ingress of {cluster}, which leads {} to {service},", host.name);
+            self.rehearsal.findings.push(subject.finding(&beginning, &fault));
         }
     }
 

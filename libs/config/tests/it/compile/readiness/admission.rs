@@ -98,16 +98,39 @@ fn the_policies_of_a_waypoint_see_the_caller_and_those_of_the_pods_see_the_waypo
     fleet.apply("west", "AuthorizationPolicy callers", &at_service("web")).expect("Loss & shop/callers");
 }
 
-#[test]
-fn visitors_arrive_under_the_identity_of_the_standbys_ingress() {
-    let callers = from("principals: [cluster.local/ns/shop/sa/till, east.mesh.local/ns/shop/sa/edge]");
-    let mut fleet = differing(POLICY, &callers, &callers);
+fn publish(mut fleet: Fleet, clusters: &str) -> Fleet {
     let mut ingress = Caller::new("shop/edge", "shop", "edge");
     ingress.is_ingress = true;
     ingress.labels.insert("app".into(), "edge".into());
     fleet.visits.push((ingress, call("orders.shop.svc.cluster.local")));
     let gateway = "selector: {app: edge}, servers: [{hosts: ['*'], port: {number: 80, name: web, protocol: HTTP}}]";
-    fleet.expect("").apply("west", "Gateway edge", gateway).expect("Loss & deny shop/edge from west & trust domain");
+    let route = "hosts: [www.shop.test], gateways: [edge], http: [{route: [{destination: {host: orders}}]}]";
+    fleet.apply(clusters, "Gateway edge", gateway).apply(clusters, "VirtualService www", route)
+}
+
+#[test]
+fn visitors_arrive_under_the_identity_of_the_standbys_ingress() {
+    let callers = from("principals: [cluster.local/ns/shop/sa/till, east.mesh.local/ns/shop/sa/edge]");
+    publish(differing(POLICY, &callers, &callers), "east").expect("");
+    publish(differing(POLICY, &callers, &callers), BOTH).expect("Loss & deny shop/edge from west & trust domain");
+}
+
+#[test]
+fn visitors_meet_the_policies_of_the_standbys_ingress() {
+    for (clusters, rules, expected) in [
+        (
+            "east",
+            deny(&to("hosts: [www.shop.test], paths: [/admin*]")),
+            "Unprotected & ingress of west & www.shop.test",
+        ),
+        (BOTH, deny(&to("hosts: [www.shop.test], paths: [/admin*]")), ""),
+        ("east", deny(&to("hosts: [tool.shop.test]")), ""),
+        ("east", from("remoteIpBlocks: [192.0.2.0/24]"), "Unprotected & every call"),
+        ("west", to("hosts: [tool.shop.test]"), "Loss & would deny visitors"),
+    ] {
+        let spec = format!("selector: {{matchLabels: {{app: edge}}}}, {rules}");
+        publish(Fleet::new(), BOTH).apply(clusters, "AuthorizationPolicy edge", &spec).expect(expected);
+    }
 }
 
 #[test]
