@@ -1,6 +1,6 @@
 //! Words the incidents that clusters find in the requests of their clients.
 
-use std::cmp::Reverse;
+use std::{cell::LazyCell, cmp::Reverse, collections::HashSet};
 
 use super::symptom::Symptom;
 use crate::{
@@ -13,7 +13,13 @@ use crate::{
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let is_member = |cluster: &str| state.names().any(|name| name.as_str() == cluster);
     let mut symptoms = vec![];
+    let admitting = LazyCell::new(|| admitting(state));
     for (from, incident) in state.incidents() {
+        // A policy that has never admitted this caller, and admits others, does what it is for.
+        let was_never_admitted = incident.kind() == IncidentKind::Denied && !incident.is_new_rejection();
+        if was_never_admitted && admitting.contains(&[from.as_str(), &incident.service, &incident.cluster]) {
+            continue;
+        }
         let Some(symptom) = symptom(from.as_str(), incident) else { continue };
         // The cluster has waited for the incident to last.
         let symptom = symptom.service(&incident.service).seen_from(from.as_str()).after_ms(0);
@@ -26,6 +32,19 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     // The first symptom of a subject gives its level.
     symptoms.sort_by_key(|symptom| Reverse(symptom.level));
     symptoms
+}
+
+/// Returns the clients' cluster, the service and the serving cluster of each flow that is mostly admitted.
+fn admitting(state: &State) -> HashSet<[&str; 3]> {
+    let mut all = HashSet::new();
+    for (from, summary) in state.reporting() {
+        for (key, counts, rejections) in summary.traffic.flows_with_rejections() {
+            if rejections.denied < counts.total().div_ceil(2) {
+                all.insert([from.as_str(), key.service, key.cluster]);
+            }
+        }
+    }
+    all
 }
 
 fn symptom(from: &str, incident: &Incident) -> Option<Symptom> {

@@ -92,6 +92,13 @@ fn a_caller_that_was_never_served_is_a_notice_and_the_mesh_is_not_called_healthy
 }
 
 #[test]
+fn a_stranger_that_is_denied_beside_a_caller_that_is_served_is_no_problem() {
+    let (key, counts, rejections) = flow(EAST, 10, [10, 0]);
+    let stranger = (FlowKey { caller: "shop/stranger", ..key }, counts, rejections);
+    assert_eq!(kinds(&Story::new().windows(3, &[flow(EAST, 50, [0, 0]), stranger])), []);
+}
+
+#[test]
 fn a_small_caller_that_always_fails_is_named_beside_a_large_one_that_is_served() {
     let (key, mut counts, rejections) = flow(EAST, 1, [0, 0]);
     counts.failed = 1;
