@@ -227,11 +227,14 @@ impl Observer {
 
     /// Answers `GET forecast`.
     pub(crate) async fn forecast(&self, scenario: Scenario) -> Result<Forecast, Error> {
+        // An operation may have ended within the last second.
+        self.refresh().await;
         self.answer(move |dashboard| dashboard.forecast(&scenario)).await?
     }
 
     /// Returns what the requests would meet in one scenario.
     pub(crate) async fn readiness_of(&self, scenario: Scenario) -> Result<ReadinessReport, Error> {
+        self.refresh().await;
         self.answer(move |dashboard| dashboard.readiness_of(&scenario)).await?
     }
 

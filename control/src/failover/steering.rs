@@ -238,6 +238,20 @@ impl TrafficSteering {
         })
     }
 
+    /// Returns true if another cluster can serve a service once all failbacks are over.
+    pub(super) fn will_have_fallback(&self, service: &ServiceName, without: &ClusterName) -> bool {
+        let Some(service_failover) = self.decided_for.get(service) else { return false };
+        let tiers = self.settled_tiers(self.decided_at, service, service_failover, |cluster| {
+            let actions = self.actions.iter().filter(|action| action.cluster() == cluster && action.affects(service));
+            AssumedState {
+                failed_over: self.cluster_health.iter().any(|(name, failed_over, ..)| name == cluster && *failed_over),
+                remaining: actions.map(|action| action.remaining_share(Duration::MAX)).fold(1.0, f64::min),
+            }
+        });
+        let mut others = tiers.iter().flat_map(|tier| &tier.clusters).filter(|one| one.cluster.name != *without);
+        others.any(|one| one.share > 0.0 && one.cluster.healthy > 0 && one.cluster.weight > 0)
+    }
+
     /// Returns the cluster that gets most requests of a service, and since when.
     #[must_use]
     pub fn active_cluster(&self, service: &ServiceName) -> Option<&(ClusterName, Duration)> {

@@ -104,6 +104,7 @@ fn no_fallback(
             traffic.failover_by_service.get(service).is_some_and(|failover| failover.policy.single_active.is_some());
         match traffic.no_fallback(service, &[cluster.clone()].into()) {
             Some(NoFallback::Stays) if is_single_active => switchovers.push(service.to_string()),
+            Some(NoFallback::Stays) if traffic.steering.will_have_fallback(service, cluster) => {}
             Some(NoFallback::Stays) => staying.push(service.to_string()),
             Some(NoFallback::Refused) => refused.push(service.to_string()),
             None => {}
@@ -135,7 +136,28 @@ mod tests {
     use isthmus_mesh::failover_policy::WhenNothingHealthy;
 
     use super::*;
-    use crate::failover::traffic::tests::{cart, decided_steering, failover_by_service, health, name};
+    use crate::failover::{
+        DecisionInputs, Timestamps,
+        history::History,
+        operations::Operations,
+        traffic::tests::{cart, decided_steering, failover_by_service, health, name},
+    };
+
+    #[test]
+    fn requests_do_not_stay_if_another_cluster_is_returning() {
+        let shares = [(cart(), [(name("eu"), 1.0), (name("us"), 0.0)].into())].into();
+        let mut steering = TrafficSteering::from_saved(name("east"), shares, Default::default());
+        let inputs = DecisionInputs {
+            at: Timestamps { now: Duration::ZERO, unix_ms: 1 },
+            failover_by_service: &failover_by_service(2, 2, None),
+            health: &health(),
+            proxies: &BTreeSet::new(),
+        };
+        steering.decide(&inputs, &Operations::from_saved(name("east"), Default::default()), &mut History::default());
+        assert!(steering.will_have_fallback(&cart(), &name("eu")));
+        let drill = Action::Drill { cluster: name("eu") };
+        assert!(for_action(&drill, &steering, inputs.failover_by_service, inputs.health).is_empty());
+    }
 
     #[test]
     fn warnings_say_what_an_operation_will_not_do_and_why() {

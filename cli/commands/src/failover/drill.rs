@@ -103,7 +103,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     let end = drill.run(&mut monitor, &mut shutdown).await;
     let cancelled = drill.cancel(&end.reason()).await;
     let mut report = monitor.into_report(&control.cluster, drill.started_at.elapsed(), end);
-    report.problems = new_problems(control, requested_at.elapsed()).await;
+    report.set_problems(new_problems(control, requested_at.elapsed()).await);
     report.forecast = forecast;
     match prints_progress {
         true => stdout::write_text(&text::report(&report)),

@@ -1,6 +1,6 @@
 //! The findings of a simulation as text, under a heading for each consequence.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use isthmus_dashboard::api::{ReadinessFinding, ReadinessReport, ReadinessState};
 use isthmus_mesh::escape;
@@ -34,16 +34,18 @@ pub fn render_report(report: &ReadinessReport, limit: usize) -> String {
 pub fn render(entries: &[Entry<'_>], limit: usize) -> String {
     let mut text = String::new();
     for (state, heading) in SECTIONS {
-        let mut section: Vec<_> =
-            entries.iter().filter(|entry| entry.finding.state == state).map(render_entry).collect();
+        let mut section: Vec<_> = entries.iter().filter(|entry| entry.finding.state == state).collect();
         // Each service has its own finding about a cluster that was not checked, and they read alike.
         let mut seen = HashSet::new();
-        section.retain(|rendered| seen.insert(rendered.clone()));
+        section.retain(|entry| seen.insert(render_entry(entry)));
         if section.is_empty() {
             continue;
         }
         text.push_str(&format!("\n{heading}\n"));
-        text.extend(section.iter().take(limit).map(String::as_str));
+        if section.len() > limit {
+            section = varied_first(section);
+        }
+        text.extend(section.iter().copied().take(limit).map(render_entry));
         if section.len() > limit {
             let more = section.len() - limit;
             text.push_str(&format!(
@@ -52,6 +54,21 @@ pub fn render(entries: &[Entry<'_>], limit: usize) -> String {
         }
     }
     text
+}
+
+/// Puts one finding of each kind first, and then lets the services take turns, so that many alike hide no other.
+fn varied_first<'a, 'b>(entries: Vec<&'a Entry<'b>>) -> Vec<&'a Entry<'b>> {
+    let mut kinds = HashSet::new();
+    let mut turns = HashMap::<_, usize>::new();
+    let mut ranked = vec![];
+    for entry in entries {
+        let ReadinessFinding { service, kind, .. } = entry.finding;
+        let turn = turns.entry((service, kind)).or_default();
+        *turn += 1;
+        ranked.push((if kinds.insert(kind) { 0 } else { *turn }, entry));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, entry)| entry).collect()
 }
 
 fn render_entry(entry: &Entry<'_>) -> String {
@@ -107,6 +124,20 @@ pub fn coverage(checked_calls: u64, calls_since_ms: Option<u64>) -> String {
 mod tests {
     use super::*;
     use crate::failover::forecast::unchecked;
+
+    #[test]
+    fn a_shortened_list_has_each_kind_and_service_before_any_second_finding() {
+        let mut report = ReadinessReport::default();
+        let all = [("web", "host"), ("web", "host"), ("api", "host"), ("orders", "denial")];
+        for (index, (service, kind)) in all.into_iter().enumerate() {
+            let mut finding = unchecked(index.to_string(), "");
+            finding.service = Some(service.into());
+            finding.kind = kind.into();
+            report.findings.push(finding);
+        }
+        let text = render_report(&report, 3);
+        assert!(text.contains("! 0\n! 3\n! 2\nand 1 more"), "{text}");
+    }
 
     #[test]
     fn a_finding_names_its_call_object_and_remedy_and_stays_text() {

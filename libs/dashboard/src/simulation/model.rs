@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     readiness::Finding,
+    statement::operation::Action,
 };
 
 use crate::{
     ingress::HostIndex,
     state::{Route, State},
-    summary::{Entry, OTHER, Traffic},
+    summary::{Cause, Entry, OTHER, Place, Traffic},
 };
 
 /// A service in a cluster. It stands for the service's pods there, or for the route of the clients there.
@@ -185,6 +186,18 @@ impl<'a> Model<'a> {
     pub(super) fn is_used(&self, route: Site<'a>) -> bool {
         self.rate(route) > 0.0
             || self.state.rehearsal(route.cluster).is_some_and(|own| own.dependencies.has_called(route.service))
+    }
+
+    /// Returns true if a place is withheld by an operation that has ended. Summaries show that only seconds later.
+    pub(super) fn is_released(&self, pods: Site<'_>, place: &Place) -> bool {
+        let withholds = |action: &Action| {
+            action.cluster() == pods.cluster
+                && !matches!(action, Action::Pin { .. })
+                && action.service().is_none_or(|only| self.service(only) == Some(pods.service))
+        };
+        // A drill that was stopped here may go on in the cluster of the route.
+        let mut running = self.state.membership.operations.iter().filter(|one| one.elapsed < one.operation.duration);
+        place.cause() == Cause::Operation && !running.any(|one| withholds(&one.operation.action))
     }
 
     pub(super) fn is_single_active(&self, service: &str) -> bool {

@@ -11,6 +11,7 @@ use super::{
     model::{Model, Site},
     visitors::Transfer,
 };
+use crate::summary::Cause;
 
 /// A smaller change of a cluster's part of a route is rounding.
 const MIN_SHIFT: f64 = 0.001;
@@ -44,7 +45,7 @@ impl<'a> Reach<'a> {
         let mut idle = BTreeMap::<&str, Vec<_>>::new();
         let coming = load.routes.keys().flat_map(|route| within_route(model, load, *route));
         let made = load.routes.keys().flat_map(|route| already_made(model, assumed, load, *route));
-        for one in coming.chain(made) {
+        for one in coming.chain(made).filter(|one| !is_failback(model, assumed, one)) {
             if model.is_used(one.route) {
                 moves.push(one)
             } else {
@@ -80,6 +81,14 @@ impl<'a> Reach<'a> {
             }
         }
     }
+}
+
+/// Returns true if the requests are on their way back anyway, and the scenario does not drive them there.
+fn is_failback<'a>(model: &Model<'a>, assumed: &Assumptions, &Move { route, from, to }: &Move<'a>) -> bool {
+    let Some(place) = model.route(route).and_then(|route| route.place(to)) else { return false };
+    let is_returning = place.cause() == Cause::Returning || model.is_released(Site { cluster: to, ..route }, place);
+    let takes_over = assumed.is_out(from, route.service) && !assumed.is_out(to, route.service);
+    place.left && is_returning && !takes_over && !assumed.pinned.contains(to)
 }
 
 /// Returns the moves from the clusters whose part of a route would fall to the clusters whose part would rise.

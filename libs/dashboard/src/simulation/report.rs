@@ -1,16 +1,16 @@
 //! Makes one list of the findings of a scenario.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{name::ClusterName, readiness::Kind};
 
-use super::{assumptions::Assumptions, model::Model};
+use super::{assumptions::Assumptions, model::Model, unknown::may_yet_accept};
 use crate::{
     api::{ReadinessFinding, ReadinessReport, ReadinessState},
     words::clip,
 };
 
-/// The number of findings of one service in a report.
+/// The number of findings of one service in a report. Beyond it, only the first of each kind is listed.
 const MAX_PER_SERVICE: usize = 20;
 /// The length of each text in a finding, in characters.
 const MAX_TEXT: usize = 600;
@@ -46,6 +46,15 @@ pub(super) fn finish(model: &Model<'_>, assumed: &Assumptions, finding: &mut Rea
         // A cluster that has no part in a loss must not be able to hide it.
         let standby = finding.cluster.as_deref().and_then(|name| model.member(name));
         finding.accepted = accepted_reason(model, assumed.out().chain(standby), service);
+        let cause = if finding.kind == ReadinessFinding::INDIRECT { &finding.call } else { service };
+        // What another cluster has found in its rehearsal must go on stopping a drill.
+        if finding.accepted.is_none()
+            && finding.reported_by.is_none()
+            && let Some(cluster) = assumed.out().chain(standby).find(|cluster| may_yet_accept(model, cluster, cause))
+        {
+            finding.state = ReadinessState::Unchecked;
+            finding.remedy = format!("{cluster} has not said yet whether it accepts that; try again in a few seconds");
+        }
     }
     if finding.state <= ReadinessState::Unprotected && finding.accepted.is_some() {
         finding.state = ReadinessState::Accepted;
@@ -70,10 +79,11 @@ pub(crate) fn report(mut findings: Vec<ReadinessFinding>) -> ReadinessReport {
     findings.dedup_by(|a, b| a.text == b.text && subject(a) == subject(b));
     let count = findings.len();
     let mut listed = BTreeMap::<_, usize>::new();
+    let mut kinds = BTreeSet::new();
     findings.retain(|finding| {
         let listed = listed.entry(finding.service.clone()).or_default();
         *listed += 1;
-        *listed <= MAX_PER_SERVICE
+        kinds.insert((finding.service.clone(), finding.state, finding.kind.clone())) || *listed <= MAX_PER_SERVICE
     });
     let state = findings.first().map_or(ReadinessState::Ready, |worst| worst.state);
     ReadinessReport { state, omitted: count - findings.len(), findings }

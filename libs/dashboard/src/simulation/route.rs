@@ -88,7 +88,13 @@ fn within_tiers<'a>(model: &Model<'a>, assumed: &Assumptions, site: Site<'a>, la
         // A pinned cluster is a tier before all others.
         let is_pinned = is_concerned && assumed.pinned.contains(name);
         let weight = if is_pinned { 1 } else { place.weight };
-        let withheld = if assumed.is_out(name, site.service) { 1.0 } else { place.withheld };
+        let withheld = if assumed.is_out(name, site.service) {
+            1.0
+        } else if model.is_released(Site { cluster: name, ..site }, &place) {
+            0.0
+        } else {
+            place.withheld
+        };
         let tier = tiers.entry((!is_pinned).then_some(place.tier)).or_default();
         tier.push(decision(name, &Place { weight, withheld, ..place }));
     }

@@ -25,6 +25,13 @@ pub(super) fn findings(model: &Model<'_>, assumed: &Assumptions, reach: &Reach<'
     of_clusters.chain(reach.standbys.iter().filter_map(|(pods, standby)| unrehearsed(model, *pods, standby))).collect()
 }
 
+/// Returns true if a cluster exports a service, and has started too recently to say whether it accepts its loss.
+pub(super) fn may_yet_accept(model: &Model<'_>, cluster: &ClusterName, service: &str) -> bool {
+    model.state.rehearsal(cluster).is_none()
+        && model.state.current(cluster).is_some_and(|summary| summary.status.uptime_ms < STARTUP_MS)
+        && model.exporters(service).iter().any(|(exporter, _)| *exporter == cluster)
+}
+
 /// Among many clusters, only the likely failovers are rehearsed.
 fn unrehearsed(model: &Model<'_>, pods: Site<'_>, standby: &Standby<'_>) -> Option<ReadinessFinding> {
     let Site { service, cluster } = pods;

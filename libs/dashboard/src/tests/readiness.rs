@@ -9,11 +9,11 @@ use super::{problems::edit_catalog, sample::Sample};
 use crate::{
     api::{
         Health, Level, ReadinessReport,
-        ReadinessState::{Accepted, Loss, Ready, Unchecked, Unprotected},
+        ReadinessState::{Accepted, Loss, Notice, Ready, Unchecked, Unprotected},
         overview::{ProblemKind, Situation},
     },
     simulation::{FailureDomain, Model, Trial},
-    summary::{Annexes, Counts, Dependencies, FlowKey, FlowTable, Part, Rehearsal},
+    summary::{Annexes, Cause, Counts, Dependencies, FlowKey, FlowTable, Part, Place, Rehearsal},
 };
 
 const WEST: &str = "us-west-1";
@@ -33,6 +33,9 @@ struct Fleet {
     rehearsals: BTreeMap<&'static str, Rehearsal>,
     hosts: BTreeMap<&'static str, Value>,
     capacity: Option<f64>,
+    /// Changes the route of a cluster to `ORDERS`.
+    edit_route: fn(&str, &mut Vec<Place>),
+    just_started: Option<&'static str>,
 }
 
 impl Fleet {
@@ -45,6 +48,8 @@ impl Fleet {
             rehearsals: [WEST, EAST, EUROPE].map(|name| (name, rehearsal.clone())).into(),
             hosts: BTreeMap::new(),
             capacity: None,
+            edit_route: |_, _| {},
+            just_started: None,
         };
         fleet.rehearsal(EUROPE).accepted.insert(LEDGER.into(), "it is restored from a backup".into());
         fleet
@@ -86,6 +91,12 @@ impl Fleet {
     fn summary(&self, index: usize, from: &str) -> Option<Vec<u8>> {
         let mut summary = self.sample.summary(index);
         edit_catalog(&mut summary, |catalog| catalog.entries.iter_mut().for_each(|one| one.capacity = self.capacity));
+        edit_catalog(&mut summary, |catalog| (self.edit_route)(from, &mut catalog.entries[1].places));
+        if self.just_started == Some(from) {
+            let mut status = self.sample.status(index);
+            status.uptime_ms = 1000;
+            summary.status = Part::new(status);
+        }
         let mut table = FlowTable::default();
         for &([_, caller, service], rate) in self.flows.iter().filter(|([cluster, ..], _)| *cluster == from) {
             let entry = summary.catalog.entries.iter().find(|entry| entry.service == service).unwrap();
@@ -167,6 +178,52 @@ fn a_service_without_a_standby_takes_its_callers_along_but_is_no_problem() {
     assert_eq!(fleet.report("drained", EUROPE).state, Ready, "the requests stay");
     assert_eq!(fleet.problems(), []);
     assert_eq!(fleet.report("down", &[WEST, EAST, EUROPE].join(",")).state, Loss);
+}
+
+#[test]
+fn an_importer_without_a_standby_is_only_a_notice_until_it_remembers_a_call() {
+    let mut fleet = Fleet::new();
+    fleet.edit_route = |from, places| places.retain(|place| from != EAST || place.tier == 0);
+    let states = |fleet: &mut Fleet| {
+        let findings = fleet.report("down", EUROPE).findings;
+        Vec::from_iter(findings.iter().filter(|one| one.service.as_deref() == Some(ORDERS)).map(|one| one.state))
+    };
+    assert_eq!(states(&mut fleet), [Notice]);
+    fleet.rehearsal(EAST).dependencies =
+        Dependencies::new(&[name(ORDERS)].into(), &BTreeMap::new(), &BTreeMap::new(), &BTreeMap::new());
+    assert_eq!(states(&mut fleet), [Loss]);
+}
+
+#[test]
+fn a_loss_is_not_checked_until_a_restarted_cluster_has_said_what_it_accepts() {
+    let mut fleet = Fleet::new();
+    fleet.needs(WEST, ORDERS, LEDGER);
+    *fleet.rehearsal(EUROPE) = Rehearsal::default();
+    assert_eq!(fleet.report("down", EUROPE).state, Loss, "an older release never says it");
+    fleet.just_started = Some(EUROPE);
+    assert_eq!(fleet.report("down", EUROPE).state, Unchecked);
+}
+
+#[test]
+fn a_standby_gets_the_requests_although_summaries_still_show_an_ended_operation() {
+    let mut fleet = Fleet::new();
+    fleet.find(WEST, "loss", ORDERS, json!({ "inPlaceOf": EUROPE }));
+    fleet.edit_route = |_, places| {
+        for place in places {
+            place.set_cause(Cause::Operation);
+            place.withheld = 1.0;
+        }
+    };
+    assert_eq!(fleet.report("drained", EUROPE).state, Loss);
+}
+
+#[test]
+fn a_failback_is_no_consequence_of_a_scenario() {
+    let mut fleet = Fleet::new();
+    fleet.sample.seen = [((0, 2), Health::Recovering)].into();
+    fleet.find(EUROPE, "unprotected", ORDERS, json!({ "inPlaceOf": WEST }));
+    assert_eq!(fleet.report("drained", &[WEST, EAST, EUROPE].join(",")).obstacles().count(), 0);
+    assert_eq!(fleet.report("drained", WEST).state, Unprotected);
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_dashboard::api::overview::{Problem, ProblemKind};
+use isthmus_dashboard::api::{
+    Level,
+    overview::{Problem, ProblemKind},
+};
 use isthmus_mesh::failover::connections::OpenCount;
 use serde::Serialize;
 
@@ -154,7 +157,7 @@ pub struct ServiceMove {
 pub enum Proof {
     /// Other clusters have served them.
     Served,
-    /// Other clusters have answered them, but the drill was stopped, or more of their requests failed.
+    /// Other clusters have answered them, but the drill was stopped, or more of their requests failed or were rejected.
     Unproved,
     /// Their traffic could not leave the drilled cluster.
     Stayed,
@@ -174,16 +177,48 @@ impl ErrorIncrease {
     }
 }
 
+impl ServiceMove {
+    /// Returns true if a problem says that the moved requests are denied or rejected, and were accepted before.
+    fn is_rejected(&self, importer: &str, problem: &Problem) -> bool {
+        // A rejection of requests that were never accepted is only a notice.
+        matches!(problem.kind, ProblemKind::Denied | ProblemKind::Rejected)
+            && problem.level >= Level::Warning
+            && self.moved_after_seconds.is_some()
+            && problem.service.as_ref() == Some(&self.service)
+            && problem.cluster.as_ref().is_none_or(|cluster| self.during.contains_key(cluster))
+            && problem.seen_from.iter().any(|cluster| cluster == importer)
+    }
+}
+
 impl Report {
+    /// Takes the problems that began during the drill. They show rejections that are too few for control to stop it.
+    pub fn set_problems(&mut self, problems: Vec<Problem>) {
+        for ImporterReport { importer, services, .. } in &mut self.importers {
+            for service in services {
+                if problems.iter().any(|problem| service.is_rejected(importer, problem)) {
+                    service.proof = Proof::Unproved;
+                }
+            }
+        }
+        self.problems = problems;
+    }
+
     /// Returns why the drill has not passed.
     pub fn failure(&self) -> Option<String> {
         let Self { cluster, seconds, .. } = self;
         let stayed = self.services_with(Proof::Stayed);
+        let unproved = self.services_with(Proof::Unproved);
         let unanswered = self.unanswered_services();
         Some(if let Some(reason) = self.abort_reason() {
             format!("the drill of {cluster} was stopped after {seconds} s {reason}")
         } else if let Some(increases) = self.describe_error_increases() {
             format!("more requests failed during the drill of {cluster} than before: {increases}")
+        } else if !unproved.is_empty() {
+            format!(
+                "requests for {} were denied or rejected after they had left {cluster}; compare the policies and the \
+                 releases of the clusters",
+                Vec::from_iter(unproved).join(", ")
+            )
         } else if !stayed.is_empty() {
             format!(
                 "some traffic could not leave {cluster}: {}; it would be lost in an outage, and `isthmus failover \

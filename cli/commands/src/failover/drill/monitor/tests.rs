@@ -1,3 +1,8 @@
+use isthmus_dashboard::api::{
+    Level,
+    overview::{Problem, ProblemKind},
+};
+
 use super::*;
 use crate::failover::status::tests::{sample_cluster, sample_row};
 
@@ -107,6 +112,27 @@ fn requests_that_moved_and_got_no_answer_fail_a_drill() {
     monitor.update(Duration::from_secs(1), &waiting, vec![]);
     let failure = monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure().unwrap();
     assert!(failure.starts_with("no other cluster has answered the requests for shop/cart"), "{failure}");
+}
+
+#[test]
+fn a_new_rejection_of_moved_requests_fails_a_drill() {
+    for (kind, level, service, fails) in [
+        (ProblemKind::Denied, Level::Warning, "shop/cart", true),
+        (ProblemKind::Rejected, Level::Warning, "shop/cart", true),
+        (ProblemKind::Denied, Level::Notice, "shop/cart", false),
+        (ProblemKind::Denied, Level::Warning, "shop/other", false),
+    ] {
+        let mut problem = Problem::default();
+        problem.kind = kind;
+        problem.level = level;
+        problem.service = Some(service.into());
+        problem.cluster = Some("us".into());
+        problem.seen_from = vec!["us".into()];
+        let mut report = sample_monitor().into_report("us", Duration::from_secs(2), DrillEnd::Completed);
+        report.importers[0].services.truncate(1);
+        report.set_problems(vec![problem]);
+        assert_eq!(report.failure().is_some(), fails, "{report:?}");
+    }
 }
 
 #[test]
