@@ -134,7 +134,8 @@ async fn a_spilled_request_that_is_denied_goes_back_and_a_denial_at_the_first_ch
     eventually("west has sent a request back", || async {
         let (status, _) = http::request("POST", client.port(15080), URL).await?;
         assert!(status.contains(" 500"), "{status}");
-        (calls_to_west().sent_back > 0).then_some(()).ok_or("not yet".to_owned())
+        let reports = ["north", "west"].map(|cluster| mesh.east.fake_control.load_report(DETAILS, cluster));
+        (calls_to_west().sent_back > 0).then_some(()).ok_or_else(|| format!("{reports:?}"))
     })
     .await;
     let west_first = by_distance(&mesh).into_iter().rev().collect();
