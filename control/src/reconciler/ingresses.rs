@@ -91,6 +91,9 @@ impl Reconciler {
                 host.routes.iter().map(|route| circumstances.accepted.of_route(route)).collect();
             host.accepted = reasons.into_iter().flatten().next().map(str::to_owned);
             host.routes.truncate(1);
+            for rule in &mut host.rules {
+                rule.accepted = circumstances.accepted.of_route(&rule.origin).map(str::to_owned);
+            }
         }
         ingresses.local = local.clone();
         ingresses.circumstances = Some(circumstances);

@@ -2,6 +2,7 @@
 //! lost, and control for a cluster that is drained.
 
 mod drain;
+pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -81,7 +82,9 @@ pub fn remedy(cluster: &str, host: &PublicHost, obstacle: Obstacle) -> String {
     let PublicHost { name, credential, .. } = host;
     match obstacle {
         Obstacle::NoListener | Obstacle::NoRoute => format!("apply the host's Gateway and routes in {cluster}"),
-        Obstacle::NoDestination => format!("run the services of {name} in {cluster}, or export them to it"),
+        Obstacle::NoDestination => format!(
+            "in {cluster}, route {name} to services, subsets and ports that exist and have endpoints, without an abort"
+        ),
         Obstacle::NoTls => {
             format!("add a server with TLS and a valid certificate to the Gateway of {name} in {cluster}")
         }

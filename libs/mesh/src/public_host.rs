@@ -1,10 +1,13 @@
 //! The hosts under which visitors reach a cluster. Only an ingress can read all of its certificates, so each ingress
 //! reports its hosts to control. Control merges the reports, and tells the other clusters in its summary.
 
+mod rule;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::rule::{Answers, Requests, Rule};
 use crate::name::ServiceName;
 
 /// Why an ingress cannot serve a host.
@@ -131,11 +134,25 @@ pub struct PublicHost {
     pub accepted: Option<String>,
     /// The services to which its routes lead.
     pub services: BTreeSet<ServiceName>,
+    /// Its rules in the order of precedence. Beyond a limit it has none.
+    pub rules: Vec<Rule>,
+    /// Hosts with the same digest answer the same requests. It also covers rules that are not listed.
+    pub rules_digest: u32,
     /// The recent requests and connections of its visitors, a second. It follows only changes of more than a tenth.
     pub rate: f64,
 }
 
 impl PublicHost {
+    /// Takes the rules of all listeners. Those with TLS come first, and stand for the same rules without TLS.
+    pub(crate) fn set_rules(&mut self, mut rules: Vec<Rule>) {
+        rules.sort_by_key(|rule| !rule.has_tls);
+        let mut seen = BTreeSet::new();
+        rules.retain(|rule| seen.insert((rule.requests.clone(), rule.answers)));
+        let effects: Vec<_> = rules.iter().map(|rule| (&rule.requests, rule.has_tls, rule.answers)).collect();
+        self.rules_digest = rule::digest(&effects) as u32;
+        self.rules = rules;
+    }
+
     /// Returns the name of a listener for plain TCP.
     #[must_use]
     pub fn name_of_port(port: u16) -> String {
@@ -165,7 +182,9 @@ pub struct PublicHosts {
 impl PublicHosts {
     /// The most hosts.
     pub const MAX_HOSTS: usize = 500;
-    /// The most services and objects of a host, and the most names of a certificate.
+    /// The most rules of all hosts of an ingress.
+    pub const MAX_RULES: usize = 1000;
+    /// The most services, objects and rules of a host, and the most names of a certificate.
     pub const MAX_NAMES: usize = 100;
 
     /// Keeps the first hosts.

@@ -9,7 +9,7 @@ use axum::{Json, Router, extract::Query, routing::get};
 use http::{HeaderMap, StatusCode, Uri, header::HOST};
 use isthmus_mesh::{
     name::{HostScope, ServiceName},
-    public_host::Obstacle,
+    public_host::{Obstacle, PublicHost},
     request::{
         ingress::serving::{self, IngressState},
         path,
@@ -37,9 +37,16 @@ struct Check {
     service: Option<String>,
     host: Option<String>,
     path: Option<String>,
+    /// True if visitors reach the ingress with TLS. An ingress that lacks such a server cannot know that.
+    #[serde(default)]
+    tls: bool,
 }
 
 impl Check {
+    fn obstacle_of(&self, host: &PublicHost) -> Option<Obstacle> {
+        host.obstacle.or((self.tls && !host.has_tls).then_some(Obstacle::NoTls))
+    }
+
     fn mistake(&self) -> Option<&'static str> {
         let is_host = |text: &str| {
             let (name, _) = split_authority(text);
@@ -52,6 +59,9 @@ impl Check {
         }
         if !self.host.as_deref().is_none_or(is_host) {
             return Some("`host` is not a host name; write it as www.example.com");
+        }
+        if self.tls && self.host.is_none() {
+            return Some("`tls` needs a `host`; write host=www.example.com&tls=true");
         }
         let path = self.path.as_ref()?;
         (self.host.is_none() || !path.starts_with('/') || path.len() > MAX_PATH)
@@ -120,7 +130,7 @@ fn obstacle(state: Option<&State>, check: &Check) -> Option<String> {
     if state.listeners().next().is_none() {
         return Some("the ingress has no listener".into());
     }
-    match host.and_then(|host| host.obstacle) {
+    match host.and_then(|host| check.obstacle_of(&host)) {
         Some(Obstacle::NoRoute | Obstacle::NoDestination) if path.is_some() => {
             return Some("no route leads the path to an endpoint".into());
         }
@@ -189,6 +199,12 @@ mod tests {
         assert_eq!(status(Some("shop/unknown")), 503);
         assert_eq!(status(Some("cart")), 400);
         [status(None), status(Some("shop/cart"))]
+    }
+
+    #[test]
+    fn a_host_without_tls_fails_only_a_check_that_asks_for_tls() {
+        let obstacle = |tls| Check { tls, ..Check::default() }.obstacle_of(&PublicHost::default());
+        assert_eq!([obstacle(false), obstacle(true)], [None, Some(Obstacle::NoTls)]);
     }
 
     #[test]

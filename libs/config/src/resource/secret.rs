@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_mesh::model::credential::{MAX_BYTES, Pem};
+use isthmus_mesh::model::credential::{MAX_BYTES, Pem, without_byte_order_marks};
 use serde::Deserialize;
 
 /// What the mesh reads of a Secret.
@@ -24,7 +24,8 @@ struct Document {
 impl Document {
     fn text(&self, key: &str) -> Option<String> {
         let decoded = || String::from_utf8(decode(self.data.get(key)?.as_ref()?)?).ok();
-        self.string_data.get(key).cloned().flatten().or_else(decoded).filter(|text| text.len() <= MAX_BYTES)
+        let text = self.string_data.get(key).cloned().flatten().or_else(decoded)?;
+        (text.len() <= MAX_BYTES).then(|| without_byte_order_marks(&text))
     }
 }
 
@@ -75,4 +76,15 @@ fn has_section(text: &str, label: &str) -> bool {
 
 fn decode(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text.split_ascii_whitespace().collect::<String>()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn byte_order_marks_are_removed() {
+        let data = [("ca.crt".to_owned(), Some(STANDARD.encode("\u{feff}one\r\n\u{feff}two")))].into();
+        assert_eq!(Secret::from(Document { data, ..Document::default() }).pem.roots, "one\r\ntwo");
+    }
 }

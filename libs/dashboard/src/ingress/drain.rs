@@ -8,7 +8,7 @@ use isthmus_mesh::{
     request::{ingress::Withdrawal, route::HostTable},
 };
 
-use super::{HostIndex, Takeover};
+use super::{HostIndex, Takeover, rules::gaps};
 use crate::summary::Part;
 
 /// Another cluster than the drained one.
@@ -41,7 +41,7 @@ impl PartialEq for Alternative {
 #[must_use]
 pub fn withdrawal(drained: &PublicHosts, others: &[Alternative]) -> Option<Withdrawal> {
     let mut own: Vec<_> = drained.hosts.iter().filter(|host| host.obstacle != Some(Obstacle::NoRoute)).collect();
-    let by_name: HostTable<_> = own.iter().map(|host| (host.name.clone(), ())).collect();
+    let by_name: HostTable<_> = own.iter().map(|host| (host.name.clone(), *host)).collect();
     // Load balancers also ask for the names below a wildcard, and other clusters may serve only some of them.
     let of_others = others.iter().flat_map(|other| &other.hosts.hosts).filter(|host| {
         PublicHost::port_in(&host.name).is_none() && by_name.name_for(&host.name).is_some_and(|name| name != host.name)
@@ -56,7 +56,12 @@ pub fn withdrawal(drained: &PublicHosts, others: &[Alternative]) -> Option<Withd
         for host in &own {
             let takeover = index.takes(host);
             is_any_shared |= !matches!(takeover, Takeover::Lacks | Takeover::Cannot(_, Obstacle::NoRoute));
-            if other.is_available && matches!(takeover, Takeover::Yes(_) | Takeover::Unknown) {
+            let wildcard = by_name.get(&host.name).filter(|above| above.name != host.name);
+            let takes_all_paths = match takeover {
+                Takeover::Yes(standby) => gaps(wildcard.unwrap_or(host), standby).is_empty(),
+                _ => takeover == Takeover::Unknown,
+            };
+            if other.is_available && takes_all_paths {
                 served.insert(host.name.clone(), true);
             }
         }

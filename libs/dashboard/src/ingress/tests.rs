@@ -1,8 +1,12 @@
 //! The hosts of standbys, and what drains withdraw.
 
+use isthmus_mesh::{hash::fnv1a, public_host::Requests};
 use serde_json::{Value, json};
 
-use super::*;
+use super::{
+    rules::{Gap, gaps},
+    *,
+};
 use crate::summary::Part;
 
 fn hosts(hosts: Value) -> PublicHosts {
@@ -56,4 +60,38 @@ fn only_the_hosts_that_another_cluster_serves_are_withdrawn() {
     }
     let regional = withdrawal(&named(&["east.test"]), &[available(&["west.test"])]).unwrap();
     assert!(!regional.includes("east.test"));
+}
+
+/// Returns a host with a rule for each prefix. A rule with `!` fails.
+fn routed(prefixes: &str) -> PublicHosts {
+    let rule = |prefix: &str| {
+        let rule = serde_json::from_value(json!({"uri": {"prefix": prefix.trim_end_matches('!')}})).unwrap();
+        json!({"requests": Requests::of(&rule), "answers": if prefix.ends_with('!') { "nothing" } else { "all" }})
+    };
+    let rules: Vec<_> = prefixes.split_whitespace().map(rule).collect();
+    hosts(json!([{"name": "www.test", "rules": rules, "rulesDigest": fnv1a(prefixes.bytes()) as u32}]))
+}
+
+#[test]
+fn a_standby_must_answer_each_path_before_a_drain_withdraws_the_host() {
+    for (home, standby, expected) in [
+        ("/api/v1 /img", "/img/ /api /eu!", "ready"),
+        ("/api /old!", "/ /api!", "ready"),
+        ("/api /", "/api! /", "failing"),
+        ("/", "/api! /", "failing"),
+        ("/api /img", "/img", "missing"),
+        ("/", "/api /img", "unknown"),
+        ("/", "", "unknown"),
+    ] {
+        let own = routed(home);
+        let other = routed(standby);
+        let found = match gaps(&own.hosts[0], &other.hosts[0])[..] {
+            [] => "ready",
+            [Gap::Failing { .. }] => "failing",
+            [Gap::Missing(_)] => "missing",
+            _ => "unknown",
+        };
+        assert_eq!(found, expected, "{home} and {standby}");
+        assert_eq!(withdrawal(&own, &[Alternative::new(Part::new(other), true)]).is_some(), expected == "ready");
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use isthmus_mesh::{
-    name::ClusterName,
+    name::{ClusterName, ServiceName},
     public_host::{Obstacle, PublicHost, PublicHosts},
     readiness::Kind,
 };
@@ -16,7 +16,10 @@ use super::{
 };
 use crate::{
     api::{MovedVisitors, ReadinessFinding, ReadinessState},
-    ingress::{self, Takeover},
+    ingress::{
+        self, Takeover,
+        rules::{Gap, gaps},
+    },
     rates::round,
     words::{clip, list},
 };
@@ -63,10 +66,13 @@ impl<'a> Visitors<'a> {
                 let answers = others.iter().map(|other| {
                     (*other, model.hosts.get(other).map_or(Takeover::Unknown, |hosts| hosts.takes(departure.host)))
                 });
+                let takes_all_paths = |answer: Takeover<'_>| matches!(answer, Takeover::Yes(host) if gaps(departure.host, host).is_empty());
+                // A drain does not withdraw the last ingress of a path, which passes its visitors on.
+                if !assumed.down.contains(cluster) && !answers.clone().any(|(_, answer)| takes_all_paths(answer)) {
+                    continue;
+                }
                 match answers.clone().find(|(_, answer)| matches!(answer, Takeover::Yes(_))) {
                     Some((other, Takeover::Yes(host))) => visitors.add_move(model, &departure, other, host),
-                    // A drained ingress passes on the visitors that still come.
-                    _ if !assumed.down.contains(cluster) => {}
                     _ => visitors.add_loss(model, &departure, &answers.collect::<Vec<_>>()),
                 }
             }
@@ -77,15 +83,21 @@ impl<'a> Visitors<'a> {
     fn add_move(&mut self, model: &Model<'a>, departure: &Departure<'a>, cluster: &'a ClusterName, host: &PublicHost) {
         let there: Vec<_> = host.services.iter().filter_map(|name| model.service(name)).collect();
         let is_regional = |service: &&str| departure.rates.iter().all(|(here, _)| here != service);
+        let lost: Vec<_> = gaps(departure.host, host)
+            .into_iter()
+            .flat_map(|gap| lost_requests(model, departure, cluster, gap))
+            .collect();
         for &(service, rate) in &departure.rates {
             // The other ingress may lead the host to a service of its own region instead.
             let target = if there.contains(&service) { Some(service) } else { there.iter().copied().find(is_regional) };
             let from = Site { service, cluster: departure.cluster };
             match target {
                 Some(service) => self.transfers.push(Transfer { from, to: Site { service, cluster }, rate }),
+                None if lost.iter().any(|finding| finding.service.as_deref() == Some(service)) => {}
                 None => self.findings.extend(missing_route(model, departure, Site { service, cluster }, rate)),
             }
         }
+        self.findings.extend(lost);
         self.moved.push(MovedVisitors {
             host: clip(&departure.host.name, MAX_HOST),
             from: departure.cluster.to_string(),
@@ -105,13 +117,15 @@ impl<'a> Visitors<'a> {
 impl Departure<'_> {
     fn complete(&self, mut finding: ReadinessFinding, rate: f64) -> ReadinessFinding {
         if finding.object.is_empty() {
-            finding.object = self.host.routes.first().cloned().unwrap_or_default();
+            let service = finding.service.as_deref().and_then(|name| name.parse::<ServiceName>().ok());
+            let rule = service.and_then(|service| self.host.rules.iter().find(|rule| rule.services.contains(&service)));
+            finding.object = rule.map(|rule| &rule.origin).or(self.host.routes.first()).cloned().unwrap_or_default();
         }
         ReadinessFinding {
             caller: self.host.ingress.clone(),
             call: self.host.name.clone(),
             rps: Some(round(rate)).filter(|rate| *rate > 0.0),
-            accepted: self.host.accepted.clone(),
+            accepted: finding.accepted.take().or_else(|| self.host.accepted.clone()),
             ..finding
         }
     }
@@ -172,7 +186,48 @@ fn unknown_hosts(model: &Model<'_>, cluster: &ClusterName) -> Option<ReadinessFi
     })
 }
 
-/// Summaries have no paths, so it is not known what the other ingress would do with these requests.
+/// Returns a finding for each exported service behind a gap. A route to any other service belongs to its cluster.
+fn lost_requests(
+    model: &Model<'_>,
+    departure: &Departure<'_>,
+    cluster: &ClusterName,
+    gap: Gap<'_>,
+) -> Vec<ReadinessFinding> {
+    let name = &departure.host.name;
+    let compare = format!("give {name} the same routes in {} and {cluster}", departure.cluster);
+    let (state, cause, remedy) = match gap {
+        Gap::Missing(_) => (ReadinessState::Loss, "no route matches them".into(), compare),
+        Gap::Failing { taken, .. } => (
+            ReadinessState::Loss,
+            format!("its route {} fails", taken.origin),
+            ingress::remedy(cluster.as_str(), departure.host, Obstacle::NoDestination),
+        ),
+        Gap::Unclear(_) => (ReadinessState::Unchecked, "its routes have other matches".into(), compare),
+        Gap::Unlisted => (ReadinessState::Unchecked, "the routes differ, and are too many to compare".into(), compare),
+    };
+    let verb = if state == ReadinessState::Loss { "would" } else { "may" };
+    let describe = |service: &str| {
+        let text = format!(
+            "the ingress of {cluster} {verb} lose requests to {name} that {} leads to {service}: {cause}",
+            departure.cluster
+        );
+        let finding = ReadinessFinding {
+            state,
+            cluster: Some(cluster.to_string()),
+            object: gap.rule().map(|rule| rule.origin.clone()).unwrap_or_default(),
+            accepted: gap.rule().and_then(|rule| rule.accepted.clone()),
+            remedy: remedy.clone(),
+            ..loss(&kind_name(Kind::Ingress), service, text)
+        };
+        // Visitors are counted by host, so the rate of one route is not known.
+        departure.complete(finding, 0.0)
+    };
+    let services = gap.rule().map_or(&departure.host.services, |rule| &rule.services);
+    let services = services.iter().filter_map(|name| model.service(name));
+    services.filter(|service| !model.exporters(service).is_empty()).map(describe).collect()
+}
+
+/// The other ingress leads these requests elsewhere, and it is not known whether they are understood there.
 fn missing_route(model: &Model<'_>, departure: &Departure<'_>, route: Site<'_>, rate: f64) -> Option<ReadinessFinding> {
     let Site { service, cluster } = route;
     let name = &departure.host.name;

@@ -33,16 +33,30 @@ impl Content for PublicHosts {
     }
 
     fn shrink(&mut self) {
-        self.truncate(self.hosts.len() * 2 / 3);
+        // Rules go first, because their digest is enough wherever the clusters agree.
+        let listed = self.hosts.iter().rposition(|host| !host.rules.is_empty());
+        match listed {
+            Some(last) => self.hosts.iter_mut().skip(last / 4).for_each(|host| host.rules = vec![]),
+            None => self.truncate(self.hosts.len() * 2 / 3),
+        }
     }
 }
 
 fn limit(host: &mut PublicHost) -> Result<(), InvalidSummary> {
     let names = host.certificate.as_ref().map_or(0, |certificate| certificate.names.len());
     require(
-        names.max(host.services.len()).max(host.routes.len()) <= PublicHosts::MAX_NAMES,
+        names.max(host.services.len()).max(host.routes.len()).max(host.rules.len()) <= PublicHosts::MAX_NAMES,
         "a list of a public host",
     )?;
+    for rule in &mut host.rules {
+        require(
+            rule.services.len().max(rule.requests.path.len()) <= PublicHosts::MAX_NAMES,
+            "a rule of a public host",
+        )?;
+        for text in rule.accepted.iter_mut().chain([&mut rule.origin]) {
+            *text = clip(text, MAX_TEXT);
+        }
+    }
     host.rate = host.rate.clamp(0.0, MAX_RATE);
     let texts = [&mut host.name, &mut host.ingress, &mut host.credential];
     for text in texts.into_iter().chain(&mut host.routes).chain(&mut host.accepted) {

@@ -279,6 +279,20 @@ fn a_host_that_no_other_ingress_has_is_a_problem_only_if_its_service_has_a_stand
 }
 
 #[test]
+fn a_path_that_the_standby_lacks_is_a_loss_of_its_own_route() {
+    let rule = |path: u16, service: &str| json!({"requests": {"path": [path]}, "answers": "all", "services": [service], "origin": service});
+    let www = |services: &[&str], rules: &[Value]| json!([{"name": "www.test", "services": services, "rules": rules, "rulesDigest": rules.len()}]);
+    let mut fleet = Fleet::new();
+    fleet.hosts.insert(WEST, www(&[ORDERS, STOCK], &[rule(1, ORDERS), rule(2, STOCK)]));
+    let objects = |report: ReadinessReport| Vec::from_iter(report.obstacles().map(|one| one.object.clone()));
+    assert_eq!(objects(fleet.report("down", WEST)), [ORDERS, STOCK]);
+    fleet.hosts.insert(EAST, www(&[ORDERS], &[rule(1, ORDERS)]));
+    assert_eq!(objects(fleet.report("down", WEST)), [STOCK]);
+    assert_eq!(fleet.report("drained", WEST).state, Ready);
+    assert_eq!(fleet.problems(), [ProblemKind::StandbyFails]);
+}
+
+#[test]
 fn what_is_not_known_is_never_ready() {
     fn sample(fleet: &mut Fleet, is_asked: bool) {
         let some = [(name(ORDERS), [EAST.parse().unwrap()].into())].into();

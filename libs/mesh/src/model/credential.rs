@@ -36,3 +36,10 @@ impl Credential {
 pub fn reference(namespace: &str, credential_name: &str) -> String {
     format!("{namespace}:{credential_name}")
 }
+
+/// Removes the byte order marks that editors on Windows write, and that hide the first line from a parser of PEM. A
+/// chain that was joined from such files has several.
+#[must_use]
+pub fn without_byte_order_marks(pem: &str) -> String {
+    pem.replace('\u{feff}', "")
+}

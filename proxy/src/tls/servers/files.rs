@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
-use isthmus_mesh::model::credential::{MAX_BYTES, Pem};
+use isthmus_mesh::model::credential::{MAX_BYTES, Pem, without_byte_order_marks};
 
 /// The files in use, each with what was read.
 #[derive(Default)]
@@ -31,5 +31,5 @@ fn read(path: &str) -> Result<String, String> {
     if !metadata.is_file() || !(1..=MAX_BYTES as u64).contains(&metadata.len()) {
         return Err(format!("{path} is not a file of 1 to {MAX_BYTES} bytes"));
     }
-    fs::read_to_string(path).map_err(explain)
+    fs::read_to_string(path).map(|text| without_byte_order_marks(&text)).map_err(explain)
 }

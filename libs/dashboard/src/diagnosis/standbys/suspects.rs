@@ -15,9 +15,13 @@ pub(super) fn services(finding: &Finding) -> impl Iterator<Item = String> {
 pub(super) fn behind_uneven_hosts(state: &State) -> BTreeSet<String> {
     let mut served = BTreeMap::<_, BTreeMap<_, BTreeSet<_>>>::new();
     let mut failing = BTreeSet::new();
+    let mut digests = BTreeMap::new();
     for cluster in state.names() {
         for host in state.annexes(cluster).into_iter().flat_map(|annexes| &annexes.public_hosts.hosts) {
             failing.extend(host.obstacle.map(|_| &host.name));
+            if *digests.entry(&host.name).or_insert(host.rules_digest) != host.rules_digest {
+                failing.insert(&host.name);
+            }
             for service in &host.services {
                 served.entry(service).or_default().entry(cluster).or_default().insert((&host.name, host.has_tls));
             }

@@ -1,16 +1,19 @@
 //! Decides whether an ingress can serve a host. The health check for outside load balancers and the report to control both
 //! use [`check`], which finds servers and routes as a request does.
 
+mod routes;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Address, Listener, MergedServer, Protocol, VirtualHostRoutes};
+use self::routes::RouteWalk;
+use super::{Address, Listener, MergedServer, Protocol};
 use crate::{
     model::{
-        HttpRoute, WeightedDestination,
+        WeightedDestination,
         ingress::{CredentialSource, ServerTls},
     },
-    public_host::{Certificate, Obstacle, PublicHost, PublicHosts, is_within},
-    request::route::{Connection, RequestHead, Source, find_stream, split_authority},
+    public_host::{Certificate, Obstacle, PublicHost, PublicHosts, Rule, is_within},
+    request::route::{Source, split_authority},
 };
 
 /// What a running ingress knows.
@@ -37,6 +40,17 @@ pub trait IngressState {
 /// ends no TLS. With a `path`, only the route of a `GET` without headers counts.
 #[must_use]
 pub fn check(ingress: &impl IngressState, host: &str, path: Option<&str>, now_ms: u64) -> PublicHost {
+    inspect(ingress, host, path, now_ms, None)
+}
+
+/// Also collects the `rules`, which a health check does not need.
+fn inspect(
+    ingress: &impl IngressState,
+    host: &str,
+    path: Option<&str>,
+    now_ms: u64,
+    mut rules: Option<&mut Vec<Rule>>,
+) -> PublicHost {
     let (name, _) = split_authority(host);
     let name = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     let mut host = PublicHost { name: name.clone(), obstacle: Some(Obstacle::NoListener), ..PublicHost::default() };
@@ -45,7 +59,7 @@ pub fn check(ingress: &impl IngressState, host: &str, path: Option<&str>, now_ms
         if host.obstacle == Some(Obstacle::NoListener) {
             host.obstacle = Some(Obstacle::NoRoute);
         }
-        let mut walk = RouteWalk { ingress, entry: &entry, name: &name, host: &mut host };
+        let mut walk = RouteWalk { ingress, entry: &entry, name: &name, host: &mut host, rules: rules.as_deref_mut() };
         let has_routes = if entry.server.streams.is_some() { walk.streams() } else { walk.requests(path) };
         // A server for `*` also gets the names that are meant only for another port, and needs no certificate for them.
         if has_routes {
@@ -75,9 +89,17 @@ pub fn survey(ingress: &impl IngressState, rates: &BTreeMap<String, f64>, now_ms
         let mut shown = entries(ingress, name).filter_map(|entry| entry.certificate(ingress, name, now_ms));
         (shown.all(|shown| now_ms < shown.attention_at_ms()), !rates.contains_key(name))
     });
-    let hosts = names.iter().take(PublicHosts::MAX_HOSTS).map(|name| PublicHost {
-        rate: rates.get(name).copied().unwrap_or_default(),
-        ..check(ingress, name, None, now_ms)
+    let mut room = PublicHosts::MAX_RULES;
+    let hosts = names.iter().take(PublicHosts::MAX_HOSTS).map(|name| {
+        let mut rules = vec![];
+        let mut host = inspect(ingress, name, None, now_ms, Some(&mut rules));
+        host.rate = rates.get(name).copied().unwrap_or_default();
+        host.set_rules(rules);
+        if host.rules.len() > room.min(PublicHosts::MAX_NAMES) {
+            host.rules = vec![];
+        }
+        room -= host.rules.len();
+        host
     });
     PublicHosts {
         has_ingress: !names.is_empty(),
@@ -188,108 +210,6 @@ fn describe(source: &CredentialSource) -> String {
             format!("the Secret of the listener {listener} of Gateway {namespace}/{gateway}")
         }
         (None, _) => format!("Secret {name}"),
-    }
-}
-
-/// Adds the routes of one server to the state of a host.
-struct RouteWalk<'a, I> {
-    ingress: &'a I,
-    entry: &'a Entry<'a>,
-    name: &'a str,
-    host: &'a mut PublicHost,
-}
-
-impl<I: IngressState> RouteWalk<'_, I> {
-    /// Returns true if the server has a route for connections to the host.
-    fn streams(&mut self) -> bool {
-        let port = self.entry.server.port;
-        let routes = self.entry.server.streams_for(self.name).unwrap_or_default();
-        let connection =
-            Connection { port, address: None, server_name: Some(self.name), source: self.ingress.source() };
-        let Some(route) = find_stream(&routes, &connection) else { return false };
-        self.add(&route.origin, &route.destinations, port);
-        true
-    }
-
-    /// Returns true if the server has routes for requests to the host, whatever their path.
-    fn requests(&mut self, path: Option<&str>) -> bool {
-        let hosts = self.entry.server.routes(self.name);
-        // A load balancer in front may end all TLS. Its requests then pass the redirect, although they come in plaintext.
-        let is_offloaded = self.ingress.has_trusted_proxies()
-            && self.ingress.listeners().all(|(_, listener)| listener.protocol != Protocol::Tls);
-        let Some(first) = hosts.first().filter(|first| self.entry.has_tls() || is_offloaded || !first.https_redirect)
-        else {
-            return false;
-        };
-        let port = first.port;
-        let is_for_port = |route: &&HttpRoute| {
-            route.matches.is_empty() || route.matches.iter().any(|rule| rule.port.is_none_or(|own| own == port))
-        };
-        let mut routes: Vec<_> = hosts.iter().flat_map(|host| host.table.routes()).filter(is_for_port).collect();
-        let has_routes = !routes.is_empty();
-        if let Some(path) = path {
-            routes = Vec::from_iter(hosts.iter().find_map(|host| self.route_of(host, path)));
-        }
-        for route in routes {
-            self.add_http(route, port);
-        }
-        has_routes
-    }
-
-    fn route_of<'r>(&self, host: &'r VirtualHostRoutes, path: &str) -> Option<&'r HttpRoute> {
-        let request = RequestHead {
-            scheme: if self.entry.has_tls() { "https" } else { "http" },
-            method: "GET",
-            authority: self.name,
-            target: path,
-            port: host.port,
-            headers: &Vec::<(String, String)>::new(),
-            source: self.ingress.source(),
-        };
-        Some(host.table.find(&request)?.route)
-    }
-
-    fn add_http(&mut self, route: &HttpRoute, port: u16) {
-        let actions = route.actions.as_deref();
-        let redirect = actions.and_then(|actions| actions.redirect.as_ref());
-        let response = actions.and_then(|actions| actions.direct_response.as_ref());
-        let leads_to_own_https = redirect.is_some_and(|redirect| {
-            let is_own = |authority: &String| split_authority(authority).0.eq_ignore_ascii_case(self.name);
-            redirect.scheme.as_deref() == Some("https") && redirect.authority.as_ref().is_none_or(is_own)
-        });
-        // The visitor comes back to another listener, which then decides.
-        if leads_to_own_https && !self.entry.has_tls() {
-            return;
-        }
-        if redirect.is_some() || response.is_some_and(|response| response.status < 500) {
-            self.host.obstacle = None;
-        } else {
-            self.add(&route.origin, &route.destinations, port);
-        }
-    }
-
-    fn add(&mut self, origin: &str, destinations: &[WeightedDestination], port: u16) {
-        let host = &mut *self.host;
-        host.obstacle = host.obstacle.and(Some(Obstacle::NoDestination));
-        // An origin is a kind, a name and a rule.
-        let object = origin.split(' ').take(2);
-        let is_known = host.routes.iter().any(|known| known.split(' ').take(2).eq(object.clone()));
-        if !is_known && host.routes.len() < PublicHosts::MAX_NAMES {
-            host.routes.push(origin.to_owned());
-        }
-        let has_weights = destinations.iter().any(|to| to.weight > 0);
-        for (index, to) in destinations.iter().enumerate() {
-            let is_used = if has_weights { to.weight > 0 } else { index == 0 };
-            if !is_used || to.error.is_some() {
-                continue;
-            }
-            if host.services.len() < PublicHosts::MAX_NAMES {
-                host.services.insert(to.part_of.as_deref().unwrap_or(&to.service).clone());
-            }
-            if host.obstacle.is_some() && self.ingress.has_endpoint(to, port) {
-                host.obstacle = None;
-            }
-        }
     }
 }
 

@@ -3,9 +3,11 @@
 use super::*;
 use crate::{
     model::{
-        Actions, DirectResponse, HttpMatch, Redirect, RedirectPort, StreamMatch, StreamRoute, StringMatch,
+        Abort, AbortStatus, Actions, DirectResponse, HttpMatch, HttpRoute, Redirect, RedirectPort, StreamMatch,
+        StreamRoute, StringMatch,
         ingress::{Api, Ingress, Server, ServerRoutes, Termination, VirtualHost},
     },
+    public_host::Answers,
     request::ingress::listeners,
 };
 
@@ -161,4 +163,18 @@ fn bad_certificates_and_visited_hosts_are_not_cut_off() {
     let all = survey(&Sample::new(Api::Istio, servers), &[(WWW.to_owned(), 5.0)].into(), NOW_MS);
     assert!(all.has_ingress && !all.is_complete);
     assert_eq!([&all.hosts[0].name, &all.hosts[1].name], ["zoo.test", WWW]);
+}
+
+#[test]
+fn a_survey_tells_which_rules_answer_but_not_their_paths() {
+    let abort = Some(Abort { status: AbortStatus::Http(503), percent: 100.0 });
+    let actions = Some(Box::new(Actions { abort, ..Actions::default() }));
+    let routes =
+        vec![route("/cart", "shop/down"), HttpRoute { actions, ..route("/pay", "shop/up") }, route("/", "shop/up")];
+    let ingress = Sample::new(Api::Istio, vec![http(WWW, routes.clone()), https(WWW, routes)]);
+    assert_eq!(check(&ingress, WWW, Some("/pay"), NOW_MS).obstacle, Some(Obstacle::NoDestination));
+    let all = survey(&ingress, &BTreeMap::new(), NOW_MS);
+    let answers: Vec<_> = all.hosts[0].rules.iter().map(|rule| rule.answers).collect();
+    assert_eq!(answers, [Answers::Nothing, Answers::Nothing, Answers::All]);
+    assert!(!serde_json::to_string(&all).unwrap().contains("cart"));
 }
