@@ -118,6 +118,15 @@ impl Handle {
         self.shared.lock().responder = responder;
     }
 
+    /// Makes the cluster count as not checked until the next responder. Its last findings stay.
+    pub(super) fn mark_overdue(&self) {
+        if let Some(responder) = &mut self.shared.lock().responder {
+            let mut summary = Rehearsal::clone(&responder.summary);
+            summary.gaps.insert(0, "the latest changes are still being checked; try again in a few seconds".into());
+            responder.summary = Part::new(summary);
+        }
+    }
+
     pub(super) fn deliver(&self, cluster: ClusterName, download: Download) {
         let mut shared = self.shared.lock();
         // Otherwise the list would be fetched again before the dashboard has taken it.

@@ -31,6 +31,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 19;
 /// A finding may take three passes, and is due within 30 s.
 const MAX_PAUSE: Duration = Duration::from_secs(6);
+/// With a pass that takes longer, a finding may come later than it is due.
+const OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// The pause after a pass has panicked.
 const RESTART_PAUSE: Duration = Duration::from_secs(60);
 /// The time in which another cluster has to respond.
@@ -107,11 +109,17 @@ impl Task {
     }
 
     async fn judge(&self, mut rehearser: Rehearser) -> Result<Rehearser, JoinError> {
-        let judging = spawn_blocking(move || {
+        let mut judging = spawn_blocking(move || {
             rehearser.judge();
             rehearser
         });
-        let mut rehearser = judging.await?;
+        let mut rehearser = match timeout(OVERDUE_AFTER, &mut judging).await {
+            Ok(judged) => judged?,
+            Err(_) => {
+                self.handle.mark_overdue();
+                judging.await?
+            }
+        };
         if let Some(needs) = rehearser.unsaved_needs() {
             self.file.stream_in_background(DISK_VERSION, needs);
         }

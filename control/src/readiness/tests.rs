@@ -10,6 +10,7 @@ use isthmus_mesh::readiness::{Finding, Kind, Severity};
 use self::fleet::{Conduct, Fleet, transmit};
 use super::{
     download::Listing,
+    handle::Handle,
     peer::{Announcement, Peer},
     protocol::{Content, Query, Request, Response},
     rehearser::Rehearser,
@@ -220,4 +221,17 @@ fn findings_that_the_summary_has_not_announced_are_refused() {
         assert!(peer.take_download().is_none());
         assert!(peer.poll_request(Duration::ZERO).is_none());
     }
+}
+
+#[test]
+fn a_cluster_whose_pass_is_overdue_is_not_checked_and_keeps_its_findings() {
+    let mut fleet = shop();
+    fleet.cluster("east").authorize("orders", NO_ADMIN);
+    fleet.run();
+    let handle = Handle::new();
+    handle.set_responder(fleet.cluster("west").rehearser.responder().cloned());
+    assert!(handle.summary().gaps.is_empty());
+    handle.mark_overdue();
+    assert_has(&handle.summary().gaps[0], &["still being checked"]);
+    assert!(!handle.summary().findings.is_empty());
 }
