@@ -14,6 +14,8 @@ use crate::failover::{
 
 /// The most rows of a table.
 const MAX_ROWS: usize = 40;
+/// The most hosts whose visitors get a line.
+const MAX_HOSTS: usize = 5;
 
 pub fn render(outcome: &Outcome) -> String {
     let mut text = format!("if {}\n", outcome.scenario());
@@ -27,7 +29,7 @@ pub fn render(outcome: &Outcome) -> String {
         text.extend(limits.map(|limit| limit_warning(&load.cluster, limit)));
     }
     text.extend(outcome.excluded_clients.iter().map(|clients| excluded_clients_warning(clients, &outcome.visitors)));
-    text.extend(outcome.visitors.iter().map(visitors_remark));
+    text.push_str(&visitors_remarks(&outcome.visitors));
     text.push_str(&ramping_warnings(&outcome.services));
     text.push_str(&already_unserved_warnings(&outcome.unserved));
     text.push_str(&findings::render_report(&outcome.readiness, usize::MAX));
@@ -99,6 +101,17 @@ fn limit_warning(cluster: &ClusterName, Overload { service, demand, available, .
          next cluster that can take them\n",
         escape::line(service)
     )
+}
+
+/// Names the busiest hosts, and counts the others.
+fn visitors_remarks(visitors: &[MovedVisitors]) -> String {
+    let mut busiest = Vec::from_iter(visitors);
+    busiest.sort_by(|first, second| second.rps.total_cmp(&first.rps));
+    let mut text: String = busiest.into_iter().take(MAX_HOSTS).map(visitors_remark).collect();
+    if visitors.len() > MAX_HOSTS {
+        text.push_str(&format!("- and {} more moves of visitors; -o json lists all\n", visitors.len() - MAX_HOSTS));
+    }
+    text
 }
 
 fn visitors_remark(MovedVisitors { host, from, to, rps, .. }: &MovedVisitors) -> String {
