@@ -14,6 +14,9 @@ use crate::{
     summary::{Cause, Entry, OTHER, Place, Traffic},
 };
 
+/// After this time the proxies have reconnected, and a whole window of their requests was counted.
+pub(super) const STARTUP_MS: u64 = 10_000;
+
 /// A service in a cluster. It stands for the service's pods there, or for the route of the clients there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Site<'a> {

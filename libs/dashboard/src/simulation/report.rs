@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{name::ClusterName, readiness::Kind};
 
-use super::{assumptions::Assumptions, model::Model, unknown::may_yet_accept};
+use super::{
+    assumptions::Assumptions,
+    model::{Model, STARTUP_MS},
+};
 use crate::{
     api::{ReadinessFinding, ReadinessReport, ReadinessState},
     words::clip,
@@ -87,4 +90,11 @@ pub(crate) fn report(mut findings: Vec<ReadinessFinding>) -> ReadinessReport {
     });
     let state = findings.first().map_or(ReadinessState::Ready, |worst| worst.state);
     ReadinessReport { state, omitted: count - findings.len(), findings }
+}
+
+/// Returns true if a cluster exports a service, and has started too recently to say whether it accepts its loss.
+fn may_yet_accept(model: &Model<'_>, cluster: &ClusterName, service: &str) -> bool {
+    model.state.rehearsal(cluster).is_none()
+        && model.state.current(cluster).is_some_and(|summary| summary.status.uptime_ms < STARTUP_MS)
+        && model.exporters(service).iter().any(|(exporter, _)| *exporter == cluster)
 }

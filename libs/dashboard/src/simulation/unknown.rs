@@ -4,7 +4,7 @@ use isthmus_mesh::name::ClusterName;
 
 use super::{
     assumptions::Assumptions,
-    model::{Model, Site},
+    model::{Model, STARTUP_MS, Site},
     reach::{Reach, Standby},
 };
 use crate::{
@@ -13,9 +13,6 @@ use crate::{
     words::list,
 };
 
-/// After this time the proxies have reconnected, and a whole window of their requests was counted.
-const STARTUP_MS: u64 = 10_000;
-
 pub(super) fn findings(model: &Model<'_>, assumed: &Assumptions, reach: &Reach<'_>) -> Vec<ReadinessFinding> {
     let state = model.state;
     let matters = |member: &&Member| {
@@ -23,13 +20,6 @@ pub(super) fn findings(model: &Model<'_>, assumed: &Assumptions, reach: &Reach<'
     };
     let of_clusters = state.membership.members.iter().filter(matters).flat_map(|member| gaps(model, member));
     of_clusters.chain(reach.standbys.iter().filter_map(|(pods, standby)| unrehearsed(model, *pods, standby))).collect()
-}
-
-/// Returns true if a cluster exports a service, and has started too recently to say whether it accepts its loss.
-pub(super) fn may_yet_accept(model: &Model<'_>, cluster: &ClusterName, service: &str) -> bool {
-    model.state.rehearsal(cluster).is_none()
-        && model.state.current(cluster).is_some_and(|summary| summary.status.uptime_ms < STARTUP_MS)
-        && model.exporters(service).iter().any(|(exporter, _)| *exporter == cluster)
 }
 
 /// Among many clusters, only the likely failovers are rehearsed.
