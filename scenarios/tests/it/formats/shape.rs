@@ -58,6 +58,8 @@ const MAPS: [&str; 26] = [
     "parts",
     "tokens",
 ];
+/// What these hold depends on how far a new mesh has rehearsed. The schema of the dashboard's API pins their keys.
+const OPAQUE: [&str; 4] = [" .readiness", " .visitors", ".forecast.readiness", ".forecast.staying"];
 
 /// The paths that were found, with their JSON types.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -104,6 +106,7 @@ impl Shape {
             self.name(path.to_owned(), kind(value));
         }
         match value {
+            _ if OPAQUE.iter().any(|end| path.ends_with(end)) => {}
             Value::Object(fields) => self.walk_fields(path, fields),
             Value::Array(items) => items.iter().for_each(|item| self.walk(&format!("{path}[]"), item)),
             Value::String(text) => self.walk_encoded(path, text),
