@@ -32,7 +32,7 @@ async fn successful_calls_are_reported_as_they_were_written_and_routed() {
     for authority in ["unknown.bookinfo.svc.cluster.local", "details:9080", "eu.pay.test", &outside.to_string()] {
         client(Speaks::Http1, authority).get("/secret", &[]).await;
     }
-    client(Speaks::Grpc, "ratings.bookinfo.svc.clusterset.local:9080").get("/", &[]).await;
+    client(Speaks::Grpc, "ratings.bookinfo.svc.clusterset.local:9080").send("POST", "/", &[], "").await;
     mesh.connect(Way::SameCluster, "bookinfo/ratings", TCP_PORT).await.read_u8().await.unwrap();
     let ingress = mesh.start_ingress(Way::SameCluster, 8080).await;
     Client { to: ingress.port(8080), authority: "www.test".into(), speaks: Speaks::Http1 }.get("/", &[]).await;
