@@ -45,7 +45,8 @@ fn verdict(state: ReadinessState) -> &'static str {
         ReadinessState::Loss => "requests would be lost",
         ReadinessState::Unprotected => "requests that are refused today would pass",
         ReadinessState::Accepted => "nothing would be lost, apart from what is accepted",
-        ReadinessState::Notice | ReadinessState::Ready => "every service would be served",
+        ReadinessState::Notice => "no certain loss was found; check that the differences are intended",
+        ReadinessState::Ready => "every service would be served",
         _ => "no loss was found, but not everything was checked",
     }
 }
