@@ -19,6 +19,11 @@ fn the_dashboard_is_served_and_acts() {
     assert_eq!(mesh.run_ok(&["dashboard", "--no-browser", "--at", "us-west"]).trim(), WEST);
     page_is_compressed_and_cached();
     commands_show_what_the_page_shows(mesh);
+    // A caller in us-west may use eu-west already, and then a drill of us-east would move no known call.
+    eventually("us-east calls ratings", || {
+        let mut call = curl("http://ratings.bookinfo.svc.clusterset.local:9080/ratings/0");
+        has(text(call.args(["-i", "--noproxy", "", "-x", "127.164.11.1:15080"])), "HTTP/1.1 200")
+    });
     readiness::protect_ratings(mesh, "us-east");
     invalid_actions_are_refused(EAST);
     traces_start_only_in_operated_clusters();
