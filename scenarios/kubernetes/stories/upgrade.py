@@ -72,10 +72,8 @@ def helm_upgrade(mesh: Mesh, cluster: Cluster) -> None:
 
 def check_upgraded(mesh: Mesh, cluster: Cluster) -> None:
     """All components run the newer image, the CRD is complete again, its objects exist, and old sidecars are reported."""
-    pods = cluster.pods(SYSTEM, "app.kubernetes.io/part-of=isthmus")
-    images = {one["image"] for pod in pods for one in pod["spec"]["containers"]}
-    if images != {mesh.options.newer}:
-        raise Failed(f"{cluster.name} runs {images}")
+    # An earlier gateway ends only once the other clusters reach its successor.
+    eventually(f"{cluster.name} runs only the newer image", lambda: component_images(cluster) == {mesh.options.newer})
     if not cluster.get("crd", POLICIES)["spec"]["versions"][0].get("additionalPrinterColumns"):
         raise Failed(f"{cluster.name} has the older CRD of policies")
     if not cluster.get("-n", SHOP, "failoverpolicies")["items"]:
@@ -83,6 +81,11 @@ def check_upgraded(mesh: Mesh, cluster: Cluster) -> None:
     old = old_sidecar_findings(mesh, cluster)
     if len(old) != 1 or mesh.image not in str(sidecar_images(cluster)) or "rollout restart" not in old[0]["remedy"]:
         raise Failed(f"old sidecars of {cluster.name} are reported as {old}")
+
+
+def component_images(cluster: Cluster) -> set[str]:
+    pods = cluster.pods(SYSTEM, "app.kubernetes.io/part-of=isthmus")
+    return {container["image"] for pod in pods for container in pod["spec"]["containers"]}
 
 
 def sidecar_images(cluster: Cluster) -> set[str]:
