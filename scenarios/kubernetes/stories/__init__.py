@@ -32,8 +32,10 @@ from stories import (
     database_restart,
     database_switchover,
     exposure,
+    false_removal,
     faults,
     fleet,
+    foreign_crds,
     forged_tokens,
     forward_proxy,
     gateway_rollout,
@@ -41,18 +43,23 @@ from stories import (
     ingress,
     install,
     invalid_objects,
+    issuers,
     istio_faults,
     istio_hbone,
     istio_move,
     istio_pods,
     istio_protocols,
     istio_two_clusters,
+    last_release,
     least_privilege,
     lua_scripts,
     machine,
     node_capture,
     node_faults,
     permissions,
+    platform_coredns,
+    platform_ipv6,
+    platform_registry,
     platforms,
     pod_endpoints,
     pod_files,
@@ -193,7 +200,15 @@ ROLLOUTS: list[Callable[[Mesh], None]] = [
     rollouts_waves.rollouts_waves_argo,
     rollouts_waves.rollouts_waves_dead_cluster,
 ]
-# These run on one cluster of the test bed, whatever variants its nodes have. The first installs the mesh.
-VARIANTS: list[Callable[[Mesh], None]] = [platforms.platform, *pod_networks.STORIES]
-REMOVAL = removal.STORIES
+# These run on the test bed, whatever variants its nodes have. The first installs the mesh.
+VARIANTS: list[Callable[[Mesh], None]] = [
+    platforms.platform,
+    platform_registry.missing_pull_secret,
+    platform_coredns.coredns_block,
+    platform_ipv6.ipv6_only,
+    *pod_networks.STORIES,
+]
+ISSUERS: list[Callable[[Mesh], None]] = [issuers.issuers]
+REMOVAL: list[Callable[[Mesh], None]] = [foreign_crds.removal_of_fields, false_removal.removal_unproven, *removal.STORIES]
+UPGRADE: list[Callable[[Mesh], None]] = [last_release.upgrade_from_last_release]
 END = install.uninstall

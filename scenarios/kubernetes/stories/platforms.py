@@ -4,10 +4,10 @@ import json
 import re
 import time
 
-from kube import ROOT, Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
+from kube import Failed, Json, eventually
+from mesh import Mesh
 
-from stories.istio_setup import SMALL
+from stories.platform_setup import REGISTRY, add_pull_secret, install, installed_image, on_node
 from stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, service
 
 # The time for which the image of a pod is missing.
@@ -20,6 +20,11 @@ EVIDENCE = {
     "no-pause": ("cat /proc/$(pidof -s pause)/cgroup", "/pause/"),
     "no-shell": ("sh -c true || echo refused", "refused"),
     "network-policies": ("iptables-save -t filter", "KUBE-POD-FW-"),
+    "ipv6-only": ("ip -4 route; grep localhost /etc/hosts", r"^127\.0\.0\.1 localhost$"),
+    "containerd-2": ("ctr version", r"Server:\s+Version:\s+v?2\."),
+    "registry": (f"curl -s --noproxy '*' http://{REGISTRY}/v2/", "UNAUTHORIZED"),
+    "ipvs": ("cat /proc/net/ip_vs", "Masq"),
+    "systemd": ("cat /proc/$(pidof -s pause)/cgroup", r"/kubepods\.slice/.*\.scope"),
 }
 
 
@@ -27,13 +32,15 @@ def platform(mesh: Mesh) -> None:
     """on these nodes, pods with a sidecar and ambient pods start, resolve names and call each other under STRICT"""
     cluster = mesh.first
     for variant in cluster.variants:
-        command, pattern = EVIDENCE[variant]
+        command, pattern = evidence(variant)
         eventually(f"the variant {variant} is in effect", lambda: re.search(pattern, on_node(cluster, command)), 30)
     install(mesh)
     own = Namespace(mesh, "workloads-platform", cluster)
     own.create()
+    if "registry" in cluster.variants:
+        add_pull_secret(cluster, own.name)
     own.apply(manifest("security.istio.io/v1", "PeerAuthentication", "default", {"mtls": {"mode": "STRICT"}}))
-    own.start(service("echo"), ambient_on_first_node(own, own.echo("a")))
+    own.start(service("echo"), ambient_on_first_node(own, own.echo("a", image=installed_image(mesh))))
     # The node's own nft must be able to read the agent's table, as that of kube-proxy does.
     listing = "nft list table inet isthmus_probes"
     eventually("the node's nft lists the probe", lambda: f" . {PORT}" in on_node(cluster, listing), 30)
@@ -46,17 +53,11 @@ def platform(mesh: Mesh) -> None:
     own.delete()
 
 
-def on_node(cluster: Cluster, command: str) -> str:
-    return run([ROOT / "scenarios/kubernetes/testbed/exec", cluster.kubeconfig.parent.name, "n1", "bash", "-c", command])
-
-
-def install(mesh: Mesh) -> None:
-    """Installs the mesh with ambient mode and the CNI plugin, unless the cluster has a mesh."""
-    if mesh.first.kubectl("-n", SYSTEM, "get", "configmap/isthmus", "--ignore-not-found"):
-        return
-    values = [*SMALL, "istioCRDs.enabled=true", "ambient.enabled=true", "cni.enabled=true"]
-    mesh.isthmus(mesh.first, "install", "--cluster", mesh.first.name, "--image", mesh.image, *(f"--set={one}" for one in values))
-    eventually("the plugin is installed", lambda: on_node(mesh.first, "grep -r isthmus-cni /etc/cni/net.d"), 60)
+def evidence(variant: str) -> tuple[str, str]:
+    program, _, version = variant.partition("-")
+    if process := {"kubernetes": "kubelet", "coredns": "coredns"}.get(program):
+        return f"/proc/$(pidof -s {process})/exe --version", rf"[v-]{re.escape(version)}\b"
+    return EVIDENCE[variant]
 
 
 def ambient_on_first_node(own: Namespace, pod: Json) -> Json:
