@@ -8,6 +8,7 @@
 mod body;
 mod cache;
 mod refusals;
+mod stand_in;
 mod stream;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};

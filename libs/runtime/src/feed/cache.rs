@@ -27,6 +27,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 pub(super) struct LastKnownGood {
     pub(super) run: String,
     pub(super) entries: Entries,
+    /// True while a part of control's configuration is missing. Nothing is written then.
+    is_incomplete: bool,
 }
 
 pub(super) struct Cache {
@@ -40,7 +42,7 @@ impl Cache {
     /// Reads the stored configuration. Resources that this build cannot read are requested again.
     pub(super) fn open(dir: PathBuf) -> Self {
         let (store, run, entries) = Store::open(dir);
-        let last_good = LastKnownGood { run, entries };
+        let last_good = LastKnownGood { run, entries, is_incomplete: false };
         Self { last_good: Arc::new(Mutex::new(last_good)), changes: watch::Sender::default(), store: Some(store) }
     }
 
@@ -49,10 +51,12 @@ impl Cache {
         read(&self.last_good.lock())
     }
 
-    /// Records the configuration that is in force from now on.
-    pub(super) fn apply(&self, run: &str, upserts: Vec<Entry>, removals: &[String]) {
+    /// Records the configuration that is in force from now on. `is_complete` is true if a process could start with it.
+    pub(super) fn apply(&self, run: &str, upserts: Vec<Entry>, removals: &[String], is_complete: bool) {
         let count = (upserts.len() + removals.len()) as u64;
-        if self.last_good.lock().apply(run, upserts, removals) {
+        let mut last_good = self.last_good.lock();
+        let was_incomplete = std::mem::replace(&mut last_good.is_incomplete, !is_complete);
+        if last_good.apply(run, upserts, removals) || was_incomplete {
             self.changes.send_modify(|changes| *changes += count);
         }
     }

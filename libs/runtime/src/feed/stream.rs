@@ -67,6 +67,7 @@ pub(super) struct Subscriber {
 struct PendingUpdate {
     nonce: u64,
     run: String,
+    synced: bool,
     upserts: Vec<Entry>,
     removals: Vec<String>,
     refusals: Refusals,
@@ -117,7 +118,10 @@ impl Subscriber {
                 Ok(()) => "control ended the stream".to_owned(),
                 Err(status) => grpc::error_chain(&status),
             };
-            self.channels.connected.send_replace(false);
+            let was_connected = self.channels.connected.send_replace(false);
+            if !was_connected {
+                self.identity.report_control_failure();
+            }
             if reason != last_reason {
                 tracing::info!(
                     control = self.control,
@@ -146,11 +150,13 @@ impl Subscriber {
             if self.channels.updates.send(update).await.is_err() {
                 return;
             }
-            let refused = match answer.await {
+            let refused: Vec<_> = match answer.await {
                 Ok(refusals) => refusals.into_iter().map(|(key, _)| key).collect(),
                 Err(_) => keys,
             };
-            self.cache.apply(&run, vec![], &refused);
+            if !refused.is_empty() {
+                self.cache.apply(&run, vec![], &refused, false);
+            }
         }
     }
 
@@ -282,7 +288,7 @@ impl Subscriber {
         let removed = removals.clone();
         let update = Update { upserts: good, removals: removed, synced, complete: synced, from_disk: false, ack };
         self.channels.updates.send(update).await.map_err(|_| Status::cancelled("the subscription was dropped"))?;
-        Ok(PendingUpdate { nonce, run, upserts, removals, refusals, answer })
+        Ok(PendingUpdate { nonce, run, synced, upserts, removals, refusals, answer })
     }
 
     /// Applies new roots before the update that may need them is delivered.
@@ -314,7 +320,8 @@ impl Subscriber {
         answer: Option<Refusals>,
         sender: &mpsc::Sender<FeedRequest>,
     ) -> Result<(), Status> {
-        let PendingUpdate { nonce, run, mut upserts, removals, mut refusals, .. } = pending;
+        let PendingUpdate { nonce, run, synced, mut upserts, removals, mut refusals, .. } = pending;
+        let is_complete = synced && answer.is_some();
         match answer {
             Some(more) => {
                 upserts.retain(|entry| !more.iter().any(|(refused, _)| refused == entry.body.key()));
@@ -328,7 +335,7 @@ impl Subscriber {
                 );
             }
         }
-        self.cache.apply(&run, upserts, &removals);
+        self.cache.apply(&run, upserts, &removals, is_complete);
         if refusals.is_empty() {
             return send(sender, Request::Ack(wire::Ack { nonce })).await;
         }

@@ -10,18 +10,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use isthmus_mesh::model::{Resource, legacy::SplitFilters, security::Security};
+use isthmus_mesh::model::{Resource, legacy::SplitFilters};
 use parking_lot::Mutex;
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{MapAccess, Visitor},
+    de::{DeserializeOwned, MapAccess, Visitor},
 };
 use serde_json::Value;
 
 use super::{Entries, Entry, LastKnownGood};
 use crate::{
     disk::{self, DiskError, checksum},
-    feed::Body,
+    feed::{Body, stand_in},
 };
 
 /// The version of the layout of `feed.json`.
@@ -84,6 +84,10 @@ impl Store {
     /// Writes what has changed since the last call.
     pub(super) fn write(&mut self, last_good: &Mutex<LastKnownGood>) -> Result<(), DiskError> {
         let current = last_good.lock().clone();
+        // A process starts with whatever the files have, and half of an update may have a service without its policies.
+        if current.is_incomplete {
+            return Ok(());
+        }
         // After a failure there is no journal, so everything is written.
         self.journal = match self.append(&current) {
             Some(journal) => Some(journal),
@@ -101,7 +105,7 @@ impl Store {
     }
 
     /// Replaces `feed.json`, and begins a new journal.
-    fn write_all(&mut self, LastKnownGood { run, entries }: &LastKnownGood) -> Result<Option<File>, DiskError> {
+    fn write_all(&mut self, LastKnownGood { run, entries, .. }: &LastKnownGood) -> Result<Option<File>, DiskError> {
         let generation = format!("{:016x}", fastrand::u64(..));
         self.file_bytes = disk::write_checked_with(&self.file, |file| write_file(file, run, &generation, entries))?;
         Ok(begin_journal(&self.journal_file, &generation).ok())
@@ -111,7 +115,8 @@ impl Store {
 /// Without a damaged line of the journal, `feed.json` may lack a security policy. So it counts as damaged too.
 fn load(file: &Path, journal: &Path) -> Result<Option<Stored>, DiskError> {
     let Some(mut stored) = disk::load_versioned::<Stored>(file, LAYOUT)? else { return Ok(None) };
-    let damaged = |_| DiskError::Malformed { path: file.to_owned(), reason: "its journal has changed".into() };
+    let damaged =
+        |error| DiskError::Malformed { path: file.to_owned(), reason: format!("its journal cannot be read: {error}") };
     replay(journal, &stored.generation, &mut stored.resources).map_err(damaged)?;
     Ok(Some(stored))
 }
@@ -169,18 +174,16 @@ fn begin_journal(path: &Path, generation: &str) -> io::Result<File> {
     Ok(journal)
 }
 
-/// Applies the journal up to the first line that is not whole. One that continues another `feed.json` is ignored.
-fn replay(path: &Path, generation: &str, entries: &mut Entries) -> Result<(), checksum::Mismatch> {
-    let Ok(journal) = File::open(path) else { return Ok(()) };
-    let mut lines = BufReader::new(journal).split(b'\n').map_while(Result::ok);
-    let header = lines.next().unwrap_or_default();
-    checksum::verify(&header)?;
-    if !serde_json::from_slice::<JournalHeader>(&header).is_ok_and(|header| header.generation == generation) {
+/// Applies the journal. One that continues another `feed.json` is ignored.
+fn replay(path: &Path, generation: &str, entries: &mut Entries) -> io::Result<()> {
+    let mut journal = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => BufReader::new(opened?),
+    };
+    if read_line::<JournalHeader>(&mut journal)?.is_none_or(|header| header.generation != generation) {
         return Ok(());
     }
-    for line in lines {
-        checksum::verify(&line)?;
-        let Ok(JournalLine { upserts, removals }) = serde_json::from_slice(&line) else { break };
+    while let Some(JournalLine { upserts, removals }) = read_line(&mut journal)? {
         for entry in upserts.iter() {
             entries.insert(entry.clone());
         }
@@ -189,6 +192,15 @@ fn replay(path: &Path, generation: &str, entries: &mut Entries) -> Result<(), ch
         }
     }
     Ok(())
+}
+
+/// Returns `None` at the end of the journal, and for a last line that a crash has cut off.
+fn read_line<T: DeserializeOwned>(journal: &mut impl BufRead) -> io::Result<Option<T>> {
+    let mut line = vec![];
+    journal.read_until(b'\n', &mut line)?;
+    let Some(line) = line.strip_suffix(b"\n") else { return Ok(None) };
+    checksum::verify(line).map_err(io::Error::other)?;
+    Ok(Some(serde_json::from_slice(line)?))
 }
 
 /// Reads resources one at a time, so that only their compact encodings are in memory together.
@@ -229,9 +241,9 @@ fn read_entry(key: &str, value: &Value) -> Option<Entry> {
     (body.key() == key).then_some(Entry { version, body })
 }
 
-/// Returns what stands for security policies that cannot be read, until control has sent them again.
+/// Returns what stands for a restriction that cannot be read, until control has sent it again.
 fn denial(key: &str) -> Option<Entry> {
-    Some(Entry { version: 0, body: Body::encode(&Resource::Security(Security::unreadable(key)?.into()))? })
+    Some(Entry { version: 0, body: Body::encode(&stand_in::denial(key)?)? })
 }
 
 #[cfg(test)]

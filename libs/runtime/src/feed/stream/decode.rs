@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use isthmus_mesh::model::{Resource, partial, security::Security};
+use isthmus_mesh::model::{Resource, partial};
 use isthmus_wire::feed::{self as wire, FeedResponse};
 
 use super::{
-    super::{Body, Upsert, cache::Entries},
+    super::{Body, Upsert, cache::Entries, stand_in},
     Refusals,
 };
 
@@ -33,9 +33,8 @@ pub(super) fn decode(response: FeedResponse, known: &Entries) -> Message {
         match parsed {
             Ok(upsert) => upserts.push(upsert),
             Err(reason) => {
-                // Without an earlier version, the proxy would serve as if there were no policies.
-                let denial = Security::unreadable(&resource.key).filter(|_| known.get(&resource.key).is_none());
-                upserts.extend(denial.and_then(|denial| unversioned(Resource::Security(denial.into()))));
+                let denial = stand_in::denial(&resource.key).filter(|_| known.get(&resource.key).is_none());
+                upserts.extend(denial.and_then(unversioned));
                 refusals.push((resource.key, reason));
             }
         }
@@ -102,10 +101,7 @@ mod tests {
         let response = FeedResponse { upserts, ..FeedResponse::default() };
         let mut known = Entries::default();
         let first = decode(response.clone(), &known);
-        assert_eq!(
-            first.upserts[0].resource,
-            Resource::Security(Security::unreadable("security/shop").unwrap().into())
-        );
+        assert_eq!(first.upserts[0].resource, stand_in::denial("security/shop").unwrap());
         known.insert(Entry { version: 1, body: Body::new("security/shop", b"{}") });
         let later = decode(response, &known);
         assert_eq!((first.refusals.len(), later.refusals.len(), later.upserts.len()), (1, 1, 0));

@@ -95,3 +95,32 @@ fn nothing_is_used_if_one_of_the_files_has_changed() {
         assert_eq!(Store::open(dir.path().to_owned()).2, Entries::default(), "{name}");
     }
 }
+
+#[test]
+fn no_damaged_byte_of_the_journal_leaves_a_part_of_the_configuration() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path().to_owned()).0;
+    let last_good = Mutex::default();
+    for name in ["n1", "n2", "n3"] {
+        write(&mut store, &last_good, vec![node(name, "a")], &[]);
+    }
+    let journal = std::fs::read(&store.journal_file).unwrap();
+    // Without its last byte, the journal is one that a crash has cut off.
+    for position in 0..journal.len() - 1 {
+        let mut damaged = journal.clone();
+        damaged[position] = 0;
+        std::fs::write(&store.journal_file, damaged).unwrap();
+        assert!(load(&store.file, &store.journal_file).is_err(), "byte {position}");
+    }
+}
+
+#[test]
+fn half_of_an_update_is_not_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cache = super::super::Cache::open(dir.path().to_owned());
+    for (name, is_complete, stored) in [("n1", false, 0), ("n2", true, 2), ("n3", false, 2), ("n4", true, 4)] {
+        cache.apply("run", vec![node(name, "a")], &[], is_complete);
+        cache.store.as_mut().unwrap().write(&cache.last_good).unwrap();
+        assert_eq!(Store::open(dir.path().to_owned()).2.len(), stored, "{name}");
+    }
+}
