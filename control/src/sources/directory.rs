@@ -113,7 +113,10 @@ impl Reader {
                     self.known.insert(name.clone(), KnownFile { stamp, content: content.clone() });
                     content
                 }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    let Some(reason) = search::why_missing(&directory.join(&path)) else { continue };
+                    Err(Unreadable { reason, partial_text: None })
+                }
                 Err(error) => {
                     let reason = format!("it cannot be read: {error}; make it readable with `chmod a+r`, or remove it");
                     Err(Unreadable { reason, partial_text: None })
@@ -251,5 +254,16 @@ mod tests {
             assert!(Arc::ptr_eq(&text, &first));
             assert_eq!(reader.known["a.yaml"].stamp.is_some(), is_settled);
         }
+    }
+
+    #[test]
+    fn a_link_to_nothing_is_unreadable_and_not_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        for (target, link) in [("unmounted/a.yaml", "a.yaml"), ("unmounted", "team"), ("ring", "ring")] {
+            std::os::unix::fs::symlink(target, directory.path().join(link)).unwrap();
+        }
+        let listing = Reader::default().list(directory.path(), SystemTime::now()).unwrap();
+        assert_eq!(listing.keys().collect::<Vec<_>>(), ["a.yaml", "ring/", "team/"]);
+        assert!(listing.into_values().all(|content| content.unwrap_err().partial_text.is_none()));
     }
 }

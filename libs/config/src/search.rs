@@ -58,7 +58,10 @@ pub fn search(directory: &Path, mut entering: impl FnMut(&Path)) -> io::Result<F
             entering(&directory.join(&folder));
             match search.list(&folder, &mut budget) {
                 Ok(folders) => rest.extend(folders),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    let reason = why_missing(&directory.join(&folder));
+                    search.found.unlisted.extend(reason.map(|reason| (folder, reason)));
+                }
                 Err(error) if budget == 0 => {
                     search.found.unlisted.push((top, format!("the folder is read only in part: {error}")));
                     break;
@@ -68,6 +71,15 @@ pub fn search(directory: &Path, mut entering: impl FnMut(&Path)) -> io::Result<F
         }
     }
     Ok(search.found)
+}
+
+/// Says why an entry that was not found still counts: it is a link, perhaps to a disk that is not mounted. `None`: the entry
+/// has been removed.
+#[must_use]
+pub fn why_missing(path: &Path) -> Option<String> {
+    // Kubernetes removes the key of a ConfigMap a moment before its link.
+    let target = path.read_link().ok().filter(|target| !target.starts_with("..data"))?;
+    Some(format!("it is a link to {}, which does not exist; restore that, or remove the link", target.display()))
 }
 
 struct Search<'a> {
@@ -110,12 +122,11 @@ impl Search<'_> {
         let full_path = self.directory.join(path);
         let metadata = match full_path.metadata() {
             Ok(metadata) => metadata,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err("it is a link to nothing".into()),
-            // Reading fails too. That is an error, and keeps the last valid content in force.
-            Err(_) if is_document => return Ok(false),
-            // It may be a folder with policies. Listing it fails too, which has the same effect.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(true),
-            Err(error) => return Err(format!("it cannot be examined: {error}")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && why_missing(&full_path).is_none() => {
+                return Err("it is being removed".into());
+            }
+            // It may have policies, as a file or as a folder. Reading it fails too, and that is an error.
+            Err(_) => return Ok(!is_document),
         };
         if metadata.is_dir() && SKIPPED_FOLDERS.contains(&&*name(path)) {
             return Err("a folder with this name is not searched".into());
@@ -171,15 +182,22 @@ pub fn read(file: &File) -> io::Result<Result<String, Unreadable>> {
     let length = bytes.len();
     let decoded = decode(bytes);
     if length <= MAX_FILE_BYTES {
-        return Ok(decoded.map_err(|error| Unreadable { reason: error.reason, partial_text: Some(error.text.into()) }));
+        return Ok(decoded.map_err(|error| {
+            let partial_text = is_legible(&error.text).then(|| error.text.into());
+            Unreadable { reason: error.reason, partial_text }
+        }));
     }
-    let mut text = decoded.unwrap_or_else(|error| error.text);
-    if length as u64 == MAX_SEARCHED_BYTES {
-        // The last document may be cut. This makes it invalid, so that half of a policy never takes effect.
-        text.push_str("\n}");
-    }
+    let text = decoded.unwrap_or_else(|error| error.text);
+    // Any policy may stand in the part that was not read.
+    let is_known = (length as u64) < MAX_SEARCHED_BYTES && is_legible(&text);
     let reason = format!("the file has more than {} MiB; split it", MAX_FILE_BYTES >> 20);
-    Ok(Err(Unreadable { reason, partial_text: Some(policy_documents(&text).into()) }))
+    Ok(Err(Unreadable { reason, partial_text: is_known.then(|| policy_documents(&text).into()) }))
+}
+
+/// Returns false for what is left of a compressed, encrypted or zeroed file, in which no policy could be recognised.
+fn is_legible(text: &str) -> bool {
+    let plain = text.bytes().filter(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
+    text.contains("apiVersion") || plain.count() > text.len() / 2
 }
 
 /// Returns true for a file in a folder that is JSON of another sort, such as a `tsconfig.json`.
@@ -187,7 +205,9 @@ pub fn read(file: &File) -> io::Result<Result<String, Unreadable>> {
 pub fn is_other_json(path: &Path, text: &str) -> bool {
     // An object whose `apiVersion` is missing or misspelt has to get its error.
     let is_object = || text.contains("\"apiVersion\"") || text.contains("\"kind\"") && text.contains("\"metadata\"");
-    has_extension(path, "json") && !is_object()
+    // So does an object that was cut off before these fields.
+    let is_cut = || text.starts_with('{') && !text.contains('}');
+    has_extension(path, "json") && !is_object() && !is_cut()
 }
 
 #[cfg(test)]
@@ -205,7 +225,7 @@ mod tests {
             std::fs::create_dir_all(at(name).parent().unwrap()).unwrap();
             std::fs::write(at(name), "").unwrap();
         }
-        for (target, link) in [("..1", "..data"), ("..data/team", "team"), ("..", "b/up"), ("x", "gone.yaml")] {
+        for (target, link) in [("..1", "..data"), ("..data/team", "team"), ("..", "b/up"), ("..data/x", "gone.yaml")] {
             symlink(target, at(link)).unwrap();
         }
         symlink("/dev/null", at("device.yaml")).unwrap();
@@ -225,5 +245,17 @@ mod tests {
         let error = read(file.as_file()).unwrap().unwrap_err();
         assert_eq!(error.reason, "the file has more than 4 MiB; split it");
         assert_eq!(recover_policies(&error.partial_text.unwrap())[0].metadata.name, "closed");
+    }
+
+    #[test]
+    fn nothing_is_known_of_a_file_that_is_no_text() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let compressed: &[u8] = b"\x1f\x8b\x08\x08\xc3\x91\xfe\x67";
+        for (bytes, is_known) in [(compressed, false), (&[0; 64], false), (b"# caf\xe9 au lait", true)] {
+            std::fs::write(file.path(), bytes).unwrap();
+            let error = read(&file.reopen().unwrap()).unwrap().unwrap_err();
+            assert_eq!(error.partial_text.is_some(), is_known, "{bytes:?}");
+        }
+        assert!(!is_other_json(Path::new("deny.json"), r#"{"apiV"#));
     }
 }
