@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`probe`] | whether a port is open, without a connection that its server would see |
 //! | [`peer`] | which user has opened a connection, even if that user has closed it since |
+//! | [`source`] | a source address that a server on loopback does not take for a local one |
 //! | [`nftables`], [`netlink`] | messages to the kernel |
 
 #![cfg(target_os = "linux")]
@@ -13,3 +14,4 @@ pub mod nftables;
 pub mod peer;
 pub mod probe;
 mod saved_syn;
+pub mod source;

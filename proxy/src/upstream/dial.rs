@@ -20,6 +20,8 @@ pub(crate) enum SourceAddress {
     Sidecar,
     /// An address of the pod itself.
     Pod(IpAddr),
+    /// An address that the machine has at present, other than loopback.
+    Machine,
     /// The address of the client. The rules of traffic capture route the replies back to the sidecar.
     Client(IpAddr),
 }
@@ -55,6 +57,9 @@ impl Dial {
 
     /// Replaces a loopback source, which many servers trust. The sidecar's IPv6 address is none.
     pub(crate) fn without_loopback(self, pod: IpAddr) -> Self {
+        if self.source == SourceAddress::Any && self.to.ip().is_loopback() {
+            return Self { source: SourceAddress::Machine, ..self };
+        }
         if self.source != SourceAddress::Sidecar || self.to.is_ipv6() {
             return self;
         }
@@ -84,6 +89,11 @@ impl Dial {
             SourceAddress::Pod(pod) => {
                 let socket = network.tcp_socket(self.to).await?;
                 self.connect_from(socket, pod).await
+            }
+            SourceAddress::Machine => {
+                let socket = network.tcp_socket(self.to).await?;
+                isthmus_tcp::source::bind_to_machine(&socket, self.to.ip())?;
+                socket.connect(self.to).await
             }
             SourceAddress::Sidecar => {
                 let source =
@@ -152,6 +162,8 @@ mod tests {
         assert_eq!(from("10.0.0.2:80", InterceptionMode::Redirect), SourceAddress::Pod(pod));
         assert_eq!(from("127.0.0.1:80", InterceptionMode::Redirect), SourceAddress::Pod(pod));
         assert_eq!(from("10.0.0.2:80", InterceptionMode::Tproxy), SourceAddress::Client(client));
+        let on_host = Dial::application("127.0.0.1:80".parse().unwrap(), None, None);
+        assert_eq!(on_host.without_loopback(pod).source, SourceAddress::Machine);
     }
 
     #[tokio::test]

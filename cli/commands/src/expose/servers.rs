@@ -7,13 +7,15 @@ use anyhow::{Context, Result, ensure};
 use isthmus_args::{ExposeArgs, ExposeOptions, ServerAddress};
 use isthmus_localmesh::{plan::workload_spec::WorkloadSpec, state::StateDir};
 use isthmus_output::stderr;
-use isthmus_tcp::probe::is_open;
+use isthmus_tcp::{probe::is_open, source::machine_address};
 use serde_json::json;
 use tokio::net::lookup_host;
 
 use super::stored::{self, Side};
 
 const MAX_SERVERS: usize = 16;
+/// The setting of a sidecar that calls its server from the address of the machine.
+const CALLS_AS_REMOTE: &str = "call_from_pod_address";
 const LOOPBACK_V4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const LOOPBACK_V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
 
@@ -26,10 +28,15 @@ pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs, op
     if let Some(interval) = options.health_interval {
         spec.sidecar.insert("probe_interval".into(), json!(format!("{}ms", interval.as_millis())));
     }
-    let earlier = stored::find(state, Side::Server, &spec)?;
-    let earlier: Vec<_> = earlier.iter().filter_map(|workload| address_of(&workload.spec)).collect();
+    let present = stored::find(state, Side::Server, &spec)?;
+    let earlier: Vec<_> = present.iter().filter_map(|workload| address_of(&workload.spec)).collect();
     let servers = match options.servers.as_slice() {
-        [] if args.address == LOOPBACK_V4 => vec![loopback_of(target, &earlier).await.into()],
+        [] if args.address == LOOPBACK_V4 => {
+            let loopback = loopback_of(target, &earlier).await;
+            let same = present.iter().find(|workload| address_of(&workload.spec) == Some(loopback.into()));
+            choose_source(&mut spec, SocketAddr::new(loopback, target), same.map(|workload| &workload.spec)).await;
+            vec![loopback.into()]
+        }
         [] => vec![args.address.into()],
         servers => servers.to_vec(),
     };
@@ -48,6 +55,30 @@ pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs, op
         ));
     }
     Ok(())
+}
+
+/// Lets a server on loopback see its callers as remote ones, if it serves remote clients at all. One that listens only on
+/// loopback usually refuses other addresses, as PostgreSQL does. A repeated command must not change whom a server admits.
+async fn choose_source(spec: &mut WorkloadSpec, server: SocketAddr, earlier: Option<&WorkloadSpec>) {
+    let loopback = server.ip();
+    let calls_as_remote = match (earlier, machine_address(loopback)) {
+        (Some(earlier), _) => earlier.sidecar.contains_key(CALLS_AS_REMOTE),
+        (None, Ok(machine)) => is_open(SocketAddr::new(machine, server.port())).await,
+        (None, Err(_)) => false,
+    };
+    let name = &spec.name;
+    if calls_as_remote {
+        spec.sidecar.insert(CALLS_AS_REMOTE.into(), json!(true));
+        stderr::write_line(format!(
+            "{name} sees its callers at this machine's network address; if it admits only local clients, add \
+             --address {loopback}"
+        ));
+    } else {
+        stderr::write_line(format!(
+            "{name} sees its callers at {loopback}; if it trusts local clients, let it listen on another address, and \
+             give that with --address"
+        ));
+    }
 }
 
 /// A server that binds `localhost`, as Node does, may have only ::1. One that is stopped keeps its earlier address.
