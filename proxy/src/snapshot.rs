@@ -23,6 +23,7 @@ mod entry;
 mod exporters;
 mod externals;
 mod frontends;
+mod hidden_tls;
 mod host_rules;
 #[cfg(test)]
 mod import_tests;
@@ -53,6 +54,7 @@ use std::{
 
 use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
+    family::Families,
     model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
     persistent_map::PersistentMap,
@@ -80,6 +82,7 @@ pub(crate) use self::{
     builder::Builder,
     catalog::{Catalog, CatalogBuilder, Changes},
     frontends::{Frontend, Frontends, ListenAddress},
+    hidden_tls::HiddenTls,
     host_rules::HostRules,
     inputs::Summary,
     original_dst::{Destination, service_destination},
@@ -301,9 +304,10 @@ impl Snapshot {
         &self.context.locality.zone
     }
 
-    /// Returns true if the workload's address is of IPv4.
-    pub(crate) fn has_ipv4(&self) -> bool {
-        self.context.common.address.is_ipv4()
+    /// Returns the workload's families. Its second address, if it has any, is known from the feed.
+    pub(crate) fn families(&self) -> Families {
+        let primary = self.context.common.address;
+        Families::of(primary, self.workload_at(primary).into_iter().flat_map(|own| own.addresses()))
     }
 
     /// Returns the services that this workload has called lately.
@@ -313,8 +317,9 @@ impl Snapshot {
 
     /// Returns the addresses that DNS gives for the hosts of ServiceEntries. Workloads that see the same hosts share them.
     pub(crate) fn external_addresses(&self, build: impl FnOnce() -> ExternalAddresses) -> ExternalAddresses {
-        let [without_ipv4, with_ipv4] = &*self.externals.dns_addresses;
-        Arc::clone(if self.has_ipv4() { with_ipv4 } else { without_ipv4 }.get_or_init(build))
+        let families = self.families();
+        let mut answers = self.externals.dns_addresses.lock();
+        Arc::clone(answers.entry(families).or_insert_with(build))
     }
 
     /// Returns the resources with the endpoints of the services that have one at this address.

@@ -142,6 +142,8 @@ impl CatalogBuilder {
             "endpoints" => (Kind::Endpoints, name),
             "unmeshed" => (Kind::Unmeshed, name),
             "terminating" => (Kind::Terminating, name),
+            // The cluster proxy serves no such host, but has to know which of them need TLS.
+            "external" if self.addressing == Addressing::ClusterProxy => return None,
             "external" => (Kind::External, name),
             "failover" => (Kind::Failover, name),
             "spill" => (Kind::SpillRules, name),
@@ -242,6 +244,5 @@ impl CatalogBuilder {
 /// Returns false for the resources that the cluster proxy must not follow. Of the endpoints without a sidecar it reaches
 /// only those that control has checked, and a Sidecar object of the root namespace would hide imports from all its clients.
 fn is_used(key: &str, addressing: Addressing) -> bool {
-    addressing != Addressing::ClusterProxy
-        || !["unmeshed/", "external/", "sidecar/"].iter().any(|kind| key.starts_with(kind))
+    addressing != Addressing::ClusterProxy || !["unmeshed/", "sidecar/"].iter().any(|kind| key.starts_with(kind))
 }

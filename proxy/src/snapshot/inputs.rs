@@ -150,7 +150,7 @@ impl Inputs {
     }
 
     /// Returns the routing that applies to callers in a namespace, unless that of the service does.
-    fn routing_for(&self, namespace: &str) -> Option<&Body> {
+    pub(super) fn routing_for(&self, namespace: &str) -> Option<&Body> {
         let mut of_callers = self.others.iter().filter(|(kind, _)| *kind == Kind::CallerRouting);
         let own = of_callers.find(|(_, body)| body.key().split('/').nth(1) == Some(namespace));
         own.map(|(_, body)| body).or_else(|| self.get(Kind::GeneralRouting))

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     protocol::{body::buffered, response::Guard},
     routing::{
-        callout::request::{CONNECT_GRACE, send_by_dns},
+        callout::request::{CONNECT_GRACE, refuse_hidden_tls, send_by_dns},
         forward::{self, HopRecorder},
         route::{
             destination::{Called, Destination},
@@ -134,6 +134,10 @@ async fn send(
     request: impl Fn() -> Request,
 ) -> Result<(Response, Guard), String> {
     let Cluster { host, port, subset, is_added } = cluster;
+    // A subset may have TLS of its own.
+    if subset.is_empty() {
+        refuse_hidden_tls(worker, host, *port)?;
+    }
     let callable = worker.shared.snapshot.load().callable_host(host, *port);
     let Some((state, scope)) = callable else {
         if !is_added || HostScope::split(host).is_some() {

@@ -17,6 +17,7 @@ use isthmus_mesh::{
     model::{ClientTls, ClientTlsMode},
 };
 
+use super::request::refuse_hidden_tls;
 use crate::{
     routing::{
         forward::{
@@ -45,6 +46,9 @@ impl Download<'_> {
     /// Returns the body. An error quotes nothing of it.
     pub(crate) async fn run(self) -> Result<Vec<u8>, String> {
         let Url { host, port, .. } = self.url;
+        if !self.url.has_tls {
+            refuse_hidden_tls(self.worker, host, *port)?;
+        }
         let service = {
             let snapshot = self.worker.shared.snapshot.load();
             snapshot.service_at_port(host, *port).or_else(|| snapshot.service_by_host(host))

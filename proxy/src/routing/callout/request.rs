@@ -58,6 +58,11 @@ pub(crate) fn post(
     Request { head: Rc::new(head), body: Body::from_bytes(body.clone()), exchange: Exchange::default() }
 }
 
+/// Fails if a host is meant to be called with TLS, and this proxy cannot see how.
+pub(crate) fn refuse_hidden_tls(worker: &Worker, host: &str, port: u16) -> Result<(), String> {
+    worker.hidden_tls.borrow_mut().check(&worker.shared.snapshot.load(), host, port)
+}
+
 /// Sends a request to a service, or else to the first address of the host that accepts a connection.
 pub(crate) async fn send(
     worker: &Rc<Worker>,
@@ -65,6 +70,7 @@ pub(crate) async fn send(
     port: u16,
     request: impl Fn() -> Request,
 ) -> Result<(Response, Guard), String> {
+    refuse_hidden_tls(worker, host, port)?;
     let service = worker.shared.snapshot.load().service_by_host(host);
     if let Some(Destination::Service(state, scope)) =
         service.map(|(state, scope)| service_destination(state, scope, port))

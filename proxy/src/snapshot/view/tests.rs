@@ -1,12 +1,12 @@
 use isthmus_mesh::{
-    model::{CallerRouting, ExternalService, HostDefinition, Service, Subset},
+    model::{CallerRouting, ClientTls, ClientTlsMode, ExternalService, HostDefinition, Routing, Service, Subset},
     statement::Port,
 };
 use isthmus_runtime::feed::Upsert;
 
 use super::*;
 use crate::snapshot::{
-    CatalogBuilder,
+    CatalogBuilder, HiddenTls,
     builder::tests::{endpoints, failover, service, service_name},
     tests::{common, upsert},
 };
@@ -74,5 +74,27 @@ fn external_hosts_are_read_once_for_each_viewpoint_also_by_a_workload_that_comes
     assert!(Arc::ptr_eq(&first.external_hosts, &late.external_hosts));
     for snapshot in [first, other, late, late_and_alone] {
         assert_eq!(snapshot.external_hosts.iter().count(), 2);
+    }
+}
+
+#[test]
+fn a_host_with_tls_is_refused_to_the_proxies_from_which_its_entry_is_hidden() {
+    for host in ["otel.example.test", "*.example.test"] {
+        let Resource::ExternalService(mut external) = external_host(host).resource else { panic!("it is a host") };
+        external.definitions[0].namespace = "shop".into();
+        external.definitions[0].export_to = vec!["shop".into()];
+        let mut routing = Routing::default();
+        routing.policy.tls = Some(Box::new(ClientTls { mode: ClientTlsMode::Simple, ..ClientTls::default() }));
+        let routing = CallerRouting::new("shop", external.service.name.clone(), routing);
+        let upserts = vec![upsert(Resource::ExternalService(external)), upsert(Resource::CallerRouting(routing))];
+        let [shop, bank] = apply(&mut CatalogBuilder::of_node(), upserts.clone(), &mut [view("shop"), view("bank")]);
+        let mut builder = CatalogBuilder::default();
+        builder.addressing = Addressing::ClusterProxy;
+        let [cluster_proxy] = apply(&mut builder, upserts, &mut [view("shop")]);
+        let check = |snapshot, port| HiddenTls::default().check(snapshot, "otel.example.test", port);
+        assert_eq!(check(&shop, 80), Ok(()));
+        assert_eq!(check(&bank, 81), Ok(()));
+        assert!(check(&bank, 80).unwrap_err().contains("add bank to their exportTo"));
+        assert!(check(&cluster_proxy, 80).is_err());
     }
 }
