@@ -101,7 +101,7 @@ pub struct Config {
     /// A Unix socket that hands out connections to the application, which then needs no address in the sidecar's network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub application_socket: Option<PathBuf>,
-    /// If true, a captured application sees its callers at the pod's address instead of a loopback address.
+    /// If true, the application sees its callers at the address of its pod or machine instead of a loopback address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub call_from_pod_address: bool,
     /// If false, the sidecar of a host takes no port for each service, and serves their addresses only through CONNECT.
@@ -222,7 +222,8 @@ impl Config {
     /// Returns true if an address is a port of this sidecar itself. A request there would come back without end.
     pub(crate) fn is_own_port(&self, address: SocketAddr) -> bool {
         let own = [self.common.address, self.common.local_address()];
-        let is_here = own.contains(&address.ip()) || self.capture.is_some() && address.ip().is_loopback();
+        let owns_loopback = self.capture.is_some() || self.is_in_pod();
+        let is_here = own.contains(&address.ip()) || owns_loopback && address.ip().is_loopback();
         is_here && ports::SIDECAR.contains(&address.port())
     }
 

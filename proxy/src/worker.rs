@@ -7,6 +7,7 @@ pub(crate) mod connections;
 pub(crate) mod faults;
 pub(crate) mod filters;
 pub(crate) mod gates;
+pub(crate) mod guard_failures;
 pub(crate) mod in_flight;
 pub(crate) mod istio;
 pub(crate) mod pod_health;
@@ -60,7 +61,7 @@ use crate::{
     clock::now,
     config::{Config, labels::Labels, options::Options},
     jwt::KeyStore,
-    snapshot::{Replaced, Snapshot},
+    snapshot::{HiddenTls, Replaced, Snapshot},
     telemetry::{
         DestinationService, Metrics, PeerLabels, Telemetry,
         calls::{CallTable, CallTables},
@@ -130,6 +131,7 @@ pub(crate) struct Shared {
     pub(crate) closed_counts: Arc<ClosedCounts>,
     pub(crate) calls: CallTables,
     pub(crate) refusals: RefusalLog,
+    pub(crate) guard_failures: guard_failures::GuardFailures,
     /// Tells when the workload drains and when it ends.
     pub(crate) drain: Drain,
     /// The open connections that a drain waits for.
@@ -196,6 +198,7 @@ impl Shared {
             closed_counts: Arc::default(),
             calls: CallTables::default(),
             refusals: RefusalLog::default(),
+            guard_failures: guard_failures::GuardFailures::default(),
             drain,
             in_flight: InFlight::default(),
             configured: watch::Sender::new(false),
@@ -324,6 +327,7 @@ pub(crate) struct Worker {
     pub(crate) connections: Rc<Connections>,
     pub(crate) telemetry: RefCell<Telemetry>,
     pub(crate) calls: CallTable,
+    pub(crate) hidden_tls: RefCell<HiddenTls>,
     /// It is made for the first script, so that a proxy without scripts has nothing of Lua.
     programs: OnceCell<Rc<Programs>>,
 }
@@ -340,6 +344,7 @@ impl Worker {
             remote_pool: RemotePool::default(),
             connections,
             telemetry: RefCell::new(telemetry),
+            hidden_tls: RefCell::default(),
             programs: OnceCell::new(),
         })
     }

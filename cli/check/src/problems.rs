@@ -15,7 +15,7 @@ const READINESS: &str = "Failover readiness";
 const PUBLIC_CERTIFICATES: &str = "Public certificates";
 
 /// Returns the problems of the mesh. Only a problem of the checked cluster can be an error. `checks_authority` is true
-/// if another check reports the expiry of the local certificate authority.
+/// if another check reports the state of the local certificate authority.
 pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
     let member = status.member.as_ref();
     let mesh = status.mesh.as_ref();
@@ -31,8 +31,8 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
         let service = text_at(problem, "/service");
         let is_local = Some(cluster) == local;
         let (subject, is_failure) = match kind {
-            "authorityExpired" | "authorityExpiring" if is_local && checks_authority => continue,
-            "authorityExpired" => ("Certificate authority", true),
+            "authorityExpired" | "authorityExpiring" | "authorityRefused" if is_local && checks_authority => continue,
+            "authorityExpired" | "authorityRefused" => ("Certificate authority", true),
             "authorityExpiring" => ("Certificate authority", false),
             "certificatesExpiring" => ("Certificates", false),
             "diskFull" => (DISK, true),
@@ -42,7 +42,7 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "singleVoter" | "diverged" => ("Federation", false),
             "takenOver" | "lostMesh" | "joinFailing" | "copied" => ("Federation", true),
             "twoPrimaries" | "standbyOpen" | "residencyBroken" => ("Guarantees", true),
-            "policyRejected" => ("Policies", false),
+            "policyRejected" | "guardFailing" => ("Policies", false),
             "standbyFails" | "standbyUnprotected" => (READINESS, false),
             "unprotected" => (READINESS, true),
             "publicCertificateExpiring" | "publicCertificateInvalid" => (PUBLIC_CERTIFICATES, false),

@@ -5,6 +5,7 @@
 
 mod acceptance;
 mod annexes;
+mod authority_faults;
 mod catalog;
 mod catalog_reader;
 mod connections;
@@ -27,10 +28,12 @@ use prost::Message;
 
 pub use self::{
     annexes::Annexes,
+    authority_faults::AuthorityFaults,
     catalog::{Catalog, Cause, Entry, MAX_SERVICES, Place, RouteState, Target},
     connections::OpenConnections,
     declines::Declines,
     dependencies::Dependencies,
+    incident::GuardEffect,
     inventory::Inventory,
     part::{Content, InvalidSummary, OTHER, Part},
     rehearsal::Rehearsal,

@@ -6,6 +6,7 @@ use std::fmt;
 
 use mlua::{Lua, LuaOptions, StdLib};
 
+pub(crate) use self::uses::declares_guard;
 pub use self::uses::{VARIABLES, called_clusters, may_guard, strings, unavailable, warnings};
 use crate::{
     failure::{self, CHUNK_NAME},

@@ -1,7 +1,7 @@
 //! The programs of one thread, and the loop that drives a run.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     future::poll_fn,
     pin::pin,
     rc::Rc,
@@ -12,6 +12,8 @@ use std::{
 use tokio::sync::MutexGuard;
 
 use crate::{
+    callback::Callback,
+    check,
     execution::{Execution, Stop},
     failure::Failure,
     fiber::{Fiber, Progress, Stack},
@@ -22,26 +24,6 @@ use crate::{
     run::Run,
     variables::is_stateful,
 };
-
-/// The functions that a script may define.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Callback {
-    /// `envoy_on_request`.
-    Request,
-    /// `envoy_on_response`.
-    Response,
-}
-
-impl Callback {
-    const ALL: [Self; 2] = [Self::Request, Self::Response];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Request => "envoy_on_request",
-            Self::Response => "envoy_on_response",
-        }
-    }
-}
 
 /// What the programs of one workload on one thread share.
 #[derive(Default)]
@@ -64,6 +46,7 @@ pub struct Program {
     open_runs: Cell<usize>,
     /// The callbacks that the script is known not to define.
     missing: RefCell<Vec<Callback>>,
+    may_guard: OnceCell<bool>,
 }
 
 /// The right of a run to compute in its state.
@@ -87,13 +70,22 @@ impl Program {
     #[must_use]
     pub fn new(engine: &Rc<Engine>, source: Arc<str>) -> Rc<Self> {
         let pool = Pool::new(&engine.memory, is_stateful(&source));
-        Rc::new(Self { source, pool, open_runs: Cell::new(0), missing: RefCell::default() })
+        Rc::new(Self { source, pool, open_runs: Cell::new(0), missing: RefCell::default(), may_guard: OnceCell::new() })
     }
 
     /// Returns false if the script is known not to define a callback.
     #[must_use]
     pub fn may_define(&self, callback: Callback) -> bool {
         !self.missing.borrow().contains(&callback)
+    }
+
+    /// Returns true if its function for requests may protect a service.
+    #[must_use]
+    pub fn may_guard(&self) -> bool {
+        // If the text lacks the function's name, the script computes its code, and that may do anything.
+        *self
+            .may_guard
+            .get_or_init(|| check::may_guard(&self.source) || !self.source.contains(Callback::Request.name()))
     }
 
     /// Calls a function of the script, if it has that.
@@ -177,8 +169,13 @@ impl Program {
             // The request that happens to be the first gets as much time as the others.
             run.renew();
             let Some(function) = instance.function(callback.name())? else {
-                let missing = Callback::ALL.into_iter().filter(|one| matches!(instance.function(one.name()), Ok(None)));
-                self.missing.replace(missing.collect());
+                // All requests would pass a guard that has not come as far as to define its function.
+                if callback == Callback::Request && check::declares_guard(&self.source) {
+                    return Err(Failure::Load(format!("it leaves no global function {}", callback.name())));
+                }
+                if self.may_define(callback) {
+                    self.missing.borrow_mut().push(callback);
+                }
                 return Ok(Step::Ended);
             };
             instance.begin(run, function)?;

@@ -10,7 +10,7 @@ const MAX_MESSAGE: usize = 1024;
 /// Why a run did not reach the end of its function.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The function has raised an error. Envoy logs that, and lets the request go on.
+    /// The function has raised an error.
     #[error("{0}")]
     Error(String),
     /// The code outside the functions has raised an error.

@@ -14,7 +14,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`check`] | finds syntax errors and uses of what is not offered, without running a script |
-//! | `engine` | the programs of one thread, and the loop of a run |
+//! | `engine`, `callback` | the programs of one thread, their entry points, and the loop of a run |
 //! | `pool` | the Lua states of a script, and their memory |
 //! | `variables`, `tokens` | finds out whether a script needs all its runs in one state |
 //! | `instance`, `sandbox` | a Lua state with a script, and the standard library that it gets |
@@ -29,6 +29,7 @@
 #[cfg(target_os = "linux")]
 mod address_space;
 mod api;
+mod callback;
 pub mod check;
 mod engine;
 mod execution;
@@ -45,7 +46,8 @@ mod tokens;
 mod variables;
 
 pub use self::{
-    engine::{Callback, Engine, Program},
+    callback::Callback,
+    engine::{Engine, Program},
     failure::Failure,
     host::{Call, Change, Ended, Host, LogLevel, Message, Property, Section, Subject, Wait},
 };

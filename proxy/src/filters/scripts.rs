@@ -62,7 +62,7 @@ pub(crate) async fn on_request(
     let body = std::mem::replace(&mut request.body, Body::empty());
     let head = Head::request(Rc::clone(&request.head), request.exchange.clone());
     let host = ScriptHost::new(context, script, head, body);
-    let body = run(&host, script, Callback::Request).await;
+    let body = run(&host, Callback::Request).await;
     let changes = host.changes_of(&request.head);
     if let Head::Request { head, .. } = &*host.head() {
         request.head = Rc::clone(head);
@@ -79,7 +79,7 @@ pub(crate) async fn on_response(context: &Rc<Context>, script: &Selected, respon
     let mut taken = std::mem::replace(response, Response::new(StatusCode::INTERNAL_SERVER_ERROR));
     let body = std::mem::replace(&mut taken.body, Body::empty());
     let host = ScriptHost::new(context, script, Head::response(taken, &context.request.method), body);
-    match run(&host, script, Callback::Response).await {
+    match run(&host, Callback::Response).await {
         Ok(body) => {
             *response = host.response(body);
             host.has_replaced_body()
@@ -92,8 +92,8 @@ pub(crate) async fn on_response(context: &Rc<Context>, script: &Selected, respon
 }
 
 /// Runs a script until it ends or lets the head go on. In that case the returned body passes through the rest of it.
-async fn run(host: &Rc<ScriptHost>, script: &Selected, callback: Callback) -> Result<Body, Ending> {
-    let mut running = Box::pin(Rc::clone(host).run(Rc::clone(&script.program), callback));
+async fn run(host: &Rc<ScriptHost>, callback: Callback) -> Result<Body, Ending> {
+    let mut running = Box::pin(Rc::clone(host).run(callback));
     if let Poll::Ready(result) = poll_fn(|task| Poll::Ready(running.as_mut().poll(task))).await {
         host.conclude(result)?;
         return Ok(host.final_body());

@@ -24,6 +24,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 const DEMAND_INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
+/// A source is reported after so many failures in a row. Its server may start together with the proxy.
+const REPORTED_FAILURES: u32 = 3;
 /// How long keys serve while their server fails, as in Istio.
 const MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -54,6 +56,17 @@ impl KeyStore {
         self.added.lock().push((source.clone(), Arc::downgrade(&keys)));
         self.has_added.notify_one();
         keys
+    }
+
+    /// Returns the sources that keep failing, each with true if its last keys still serve.
+    pub(crate) fn failing(&self) -> Vec<(KeySource, bool)> {
+        let remote = self.remote.lock();
+        let failing = remote.iter().filter_map(|(source, keys)| {
+            let keys = keys.upgrade()?;
+            let state = keys.0.borrow();
+            (state.failures >= REPORTED_FAILURES).then(|| (source.clone(), state.set.is_some()))
+        });
+        failing.collect()
     }
 
     /// Delays the first fetch of new sets until the guard is dropped.
@@ -133,6 +146,8 @@ struct State {
     fetched_at: Duration,
     timeout: Duration,
     is_fetching: bool,
+    /// The fetches that have failed since the last success.
+    failures: u32,
     /// From when a token may cause a fetch.
     next_demand: Duration,
 }
@@ -149,6 +164,7 @@ impl State {
 
     fn finish(&mut self, fetched: Option<Vec<Key>>, now: Duration) {
         self.is_fetching = false;
+        self.failures = if fetched.is_some() { 0 } else { self.failures.saturating_add(1) };
         if let Some(keys) = fetched {
             self.version += u64::from(self.set.as_deref() != Some(&keys));
             (self.set, self.fetched_at) = (Some(keys.into()), now);
@@ -196,5 +212,20 @@ mod tests {
             drop(keys);
         };
         timeout(LONGEST_RETRY, async { tokio::join!(following, using) }).await.unwrap();
+    }
+
+    #[test]
+    fn a_source_is_reported_while_it_keeps_failing() {
+        let store = KeyStore::default();
+        let source = KeySource::JwksUri("https://keys.test".into());
+        let keys = store.keys(&source, LONGEST_RETRY);
+        for has_keys in [false, true] {
+            for _ in 0..REPORTED_FAILURES {
+                assert_eq!(store.failing(), []);
+                keys.0.send_modify(|state| state.finish(None, Duration::ZERO));
+            }
+            assert_eq!(store.failing(), [(source.clone(), has_keys)]);
+            keys.0.send_modify(|state| state.finish(Some(vec![]), Duration::ZERO));
+        }
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     log_limit::LogLimit,
     protocol::local_reply::local_reply,
     telemetry::{Record, head::Head},
-    worker::Worker,
+    worker::{Worker, guard_failures::Effect},
 };
 
 const DENIED: &str = "ext_authz_denied";
@@ -53,12 +53,12 @@ pub(crate) async fn check_request(
     };
     match verdict {
         Verdict::Allowed(changes) => changes.apply(Rc::make_mut(&mut request.head)).map_err(|reason| {
-            log_failure(authorizer, &format!("it makes the request invalid: {reason}"));
+            report_failure(worker, authorizer, &format!("it makes the request invalid: {reason}"), Effect::Denies);
             denial(local_reply(&request.head, 500, None, b""), "ext_authz_invalid")
         }),
         Verdict::Denied(reply) => Err(denial(reply.into_response(&request.head, 403), DENIED)),
         Verdict::Failed(reason, reply) => {
-            log_failure(authorizer, &reason);
+            report_failure(worker, authorizer, &reason, effect_of_failure(authorizer));
             let Some(status) = authorizer.status_on_error() else { return Ok(Allowed::default()) };
             Err(denial(reply.into_response(&request.head, status), ERROR))
         }
@@ -78,7 +78,7 @@ pub(crate) async fn check_connection(
         Verdict::Allowed(_) => Ok(()),
         Verdict::Denied(_) => Err(DENIED.into()),
         Verdict::Failed(reason, _) => {
-            log_failure(authorizer, &reason);
+            report_failure(worker, authorizer, &reason, effect_of_failure(authorizer));
             authorizer.status_on_error().map_or(Ok(()), |_| Err(ERROR.into()))
         }
     }
@@ -88,11 +88,17 @@ fn denial(response: Response, details: &str) -> Denial {
     Denial { response, details: details.into(), flag: Some(ResponseFlag::UnauthorizedExternalService) }
 }
 
-/// Logs at most one failure a minute.
-fn log_failure(authorizer: &Authorizer, reason: &str) {
+fn effect_of_failure(authorizer: &Authorizer) -> Effect {
+    if authorizer.status_on_error().is_some() { Effect::Denies } else { Effect::Admits }
+}
+
+/// Tells control of a failure, and logs at most one a minute.
+fn report_failure(worker: &Worker, authorizer: &Authorizer, reason: &str, effect: Effect) {
     static LOG_LIMIT: LogLimit = LogLimit::new();
+    let (host, port) = authorizer.address();
+    worker.shared.guard_failures.record(format_args!("the authorizer {host}:{port}"), effect);
     if LOG_LIMIT.allows(now()) {
-        let ((host, port), fail_open) = (authorizer.address(), authorizer.status_on_error().is_none());
+        let fail_open = effect == Effect::Admits;
         tracing::warn!(host, port, fail_open, reason, "the external authorizer fails");
     }
 }

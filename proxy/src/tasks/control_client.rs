@@ -3,6 +3,7 @@
 mod call_reports;
 mod fence_reports;
 mod follower;
+mod guard_reports;
 mod readiness;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -165,6 +166,7 @@ pub(crate) async fn report(shared: Arc<Shared>, metrics: Metrics, reporter: Repo
             services: service_load_reports(&shared, &metrics),
             refused: shared.refusals.take(),
             closed: shared.closed_counts.take(),
+            guard_failures: guard_reports::collect(&shared),
             calls: call_reports::collect(&shared, schedule.next(now())),
             ..Report::default()
         };

@@ -30,7 +30,7 @@ use isthmus_runtime::{feed::Upsert, identity::Identity};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::acceptors::{Acceptors, ByPosition, Sources};
+use self::acceptors::{Acceptors, BrokenVerifier, ByPosition, Sources};
 pub(crate) use self::{acceptor::Acceptor, client_certificate::ClientCertificate, handshake::Handshake};
 use crate::{
     config::{self, Config},
@@ -43,6 +43,7 @@ pub(crate) struct Table {
     pub(crate) ports: BTreeMap<Address, Port>,
     pub(crate) settings: Settings,
     pub(crate) inbound: BTreeMap<u16, InboundPort>,
+    pub(crate) broken_verifiers: Vec<BrokenVerifier>,
 }
 
 /// A port of a sidecar's workload.
@@ -195,17 +196,24 @@ impl Inputs {
             ports.insert(address, Port { listener, acceptors });
         }
         let settings = Settings { topology: own.topology.unwrap_or(self.settings.topology), ..self.settings };
-        Table { ports, settings, ..Table::default() }
+        Table { ports, settings, broken_verifiers: self.acceptors.broken_verifiers(), ..Table::default() }
     }
 
     fn sidecar_table(&mut self, sources: Sources<'_>) -> Table {
         self.acceptors.forget_files();
         let inbound = self.inbound.clone().into_iter().map(|listener| {
+            let place = ((None, listener.port), 0);
             let acceptor =
-                self.acceptors.load(listener.port, &listener.tls, listener.protocol == Protocol::Http, sources);
+                self.acceptors.load(place, listener.port, &listener.tls, listener.protocol == Protocol::Http, sources);
             (listener.port, InboundPort { listener, acceptor })
         });
-        Table { inbound: inbound.collect(), settings: self.settings, ..Table::default() }
+        let inbound = inbound.collect();
+        Table {
+            inbound,
+            settings: self.settings,
+            broken_verifiers: self.acceptors.broken_verifiers(),
+            ..Table::default()
+        }
     }
 }
 

@@ -34,6 +34,15 @@ impl Compiled {
         self.in_force().may_define(callback)
     }
 
+    pub(crate) fn may_guard(&self) -> bool {
+        self.in_force().may_guard()
+    }
+
+    /// Returns true if an earlier version runs in its place.
+    pub(crate) fn has_fallen_back(&self) -> bool {
+        self.fallback.get().is_some()
+    }
+
     fn in_force(&self) -> &Rc<Program> {
         self.fallback.get().unwrap_or(&self.current)
     }

@@ -7,10 +7,10 @@ use isthmus_dashboard::{
     api::RefusedConnection,
     clip,
     series::Resolution,
-    summary::{Counts, Declines, FlowKey, FlowTable, MAX_REFUSALS, Rejections, Review, Traffic},
+    summary::{Counts, Declines, FlowKey, FlowTable, GuardEffect, MAX_REFUSALS, Rejections, Review, Traffic},
 };
 use isthmus_mesh::name::{ClusterName, ServiceName};
-use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport, TransferReport};
+use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport, TransferReport, guard_failure::Effect};
 
 use super::Window;
 use crate::{api::FailoverRow, clients::Role, failover::single_active::is_standby_reason, reconciler::Reconciler};
@@ -23,6 +23,10 @@ const REFUSALS_PER_SERVER: usize = 10;
 const MAX_DECLINES: usize = 17;
 /// The kinds of ended connections that count of one report.
 const MAX_CLOSED: usize = 100;
+/// The failed guards that count of one report. A proxy sends one for each effect.
+const MAX_GUARD_FAILURES: usize = 8;
+/// The kinds of resources in whose place a proxy denies requests.
+const GUARD_KEYS: [&str; 3] = ["security/", "filters/", "sidecar/"];
 /// The most reported transfers that wait for the next observation.
 const MAX_TRANSFERS: usize = 100_000;
 
@@ -77,6 +81,9 @@ impl Reconciler {
         let (caller, measurements) = (self.observed.catalog.name_of(client), &mut self.observed.measurements);
         for refusal in report.refused.iter().take(REFUSALS_PER_SERVER) {
             measurements.record_refusal(&caller, refusal, unix_ms);
+        }
+        for failure in report.guard_failures.iter().take(MAX_GUARD_FAILURES) {
+            measurements.review.record_guard_failure(&caller, &failure.guard, guard_effect(failure.effect()), now_ms);
         }
         let peers = &self.observed.peers;
         let peer = |name: &str| peers.keys().find(|peer| peer.as_str() == name);
@@ -142,6 +149,22 @@ impl Reconciler {
         rows
     }
 
+    /// Notes the guards that proxies have refused to take. A refusal holds until the resource is sent again.
+    fn review_refused_guards(&mut self, now_ms: u64) {
+        for (_, client) in self.clients.connected() {
+            let mut refused = client.refusals.keys();
+            let Some(key) = refused.find(|key| GUARD_KEYS.iter().any(|kind| key.starts_with(kind))) else { continue };
+            let service = self.observed.catalog.name_of(client);
+            let guard = format!("the resource {key}");
+            self.observed.measurements.review.record_guard_failure(
+                &service,
+                &guard,
+                GuardEffect::KeepsOrDenies,
+                now_ms,
+            );
+        }
+    }
+
     /// Ends the current window if its time is over.
     pub(super) fn end_window(&mut self, unix_ms: u64) -> Option<Window> {
         let (now, window) = (self.now_ms(), unix_ms / Resolution::Fine.step_ms());
@@ -155,6 +178,7 @@ impl Reconciler {
         measurements.refused.retain(|refusal| unix_ms.saturating_sub(refusal.at_ms) < REFUSAL_RETENTION_MS);
         let mut traffic = std::mem::take(&mut measurements.flows).finish(length_ms);
         let ruled_out = self.ruled_out(&traffic);
+        self.review_refused_guards(now);
         let measurements = &mut self.observed.measurements;
         measurements.review.review(&mut traffic, &ruled_out, now);
         self.observed.catalog.record_calls(&traffic, now);
@@ -220,6 +244,15 @@ fn spilled_parts(traffic: &Traffic) -> BTreeMap<String, BTreeMap<String, f64>> {
         *part += counts.spilled.min(counts.total()) as f64 / total;
     }
     parts
+}
+
+fn guard_effect(effect: Effect) -> GuardEffect {
+    match effect {
+        Effect::Unspecified => GuardEffect::Unknown,
+        Effect::Denies => GuardEffect::Denies,
+        Effect::KeepsLastVersion => GuardEffect::KeepsLastVersion,
+        Effect::Admits => GuardEffect::Admits,
+    }
 }
 
 #[cfg(test)]

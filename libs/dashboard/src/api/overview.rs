@@ -162,6 +162,10 @@ pub enum ProblemKind {
     Unprotected,
     /// A policy that protects something is invalid, so it does not apply as written.
     PolicyRejected,
+    /// A cluster cannot use the certificate authority or a revocation list in `cacerts`, or such a list has expired.
+    AuthorityRefused,
+    /// A proxy cannot load or run something that should restrict requests.
+    GuardFailing,
     /// A certificate of an ingress is missing, is not valid now, or does not cover its host.
     PublicCertificateInvalid,
     /// A program keeps crashing, or a job has failed.
@@ -192,7 +196,7 @@ pub enum ProblemKind {
     NoBbr,
     /// A gateway is short of CPU time, and a heavy link of it has no lanes.
     GatewayBusy,
-    /// The certificate authority of a cluster expires within 30 days.
+    /// The certificate authority of a cluster expires within 30 days, and is in the last quarter of its life.
     AuthorityExpiring,
     /// A certificate of an ingress is in the last sixth of its life.
     PublicCertificateExpiring,

@@ -6,7 +6,7 @@ use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
     state::State,
-    summary::{Incident, IncidentKind, OTHER},
+    summary::{GuardEffect, Incident, IncidentKind, OTHER},
     words::percent,
 };
 
@@ -79,6 +79,7 @@ fn symptom(from: &str, incident: &Incident) -> Option<Symptom> {
             Symptom::new(ProblemKind::SpillRefused, text).remedy(remedy)
         }
         IncidentKind::Reset => reset(incident),
+        IncidentKind::GuardFailing => failing_guard(from, incident),
     })
 }
 
@@ -109,6 +110,25 @@ fn rejection(incident: &Incident, caller: &str) -> Symptom {
     let subject = if incident.cluster.is_empty() { "A proxy" } else { cluster };
     symptom.headline = Some(format!("{subject} {verb} requests to {service}."));
     symptom.remedy(remedy)
+}
+
+fn failing_guard(cluster: &str, incident: &Incident) -> Symptom {
+    let Incident { service, guard, .. } = incident;
+    let effect = match incident.effect() {
+        GuardEffect::Admits => "; requests pass unchecked, because it is set to fail open",
+        GuardEffect::Denies => "; the requests for which it fails are denied",
+        GuardEffect::KeepsLastVersion => "; its last good version stays in force",
+        GuardEffect::KeepsOrDenies => "; its last good version stays in force, or else requests are denied",
+        GuardEffect::Unknown => "",
+    };
+    let remedy = match incident.effect() {
+        GuardEffect::KeepsOrDenies => {
+            "`isthmus proxy-status` has the reason; restart the proxy if it is of an older release"
+        }
+        _ => "the log of that proxy has the reason",
+    };
+    let text = format!("{guard} fails in a proxy of {service} in {cluster}{effect}");
+    Symptom::new(ProblemKind::GuardFailing, text).cluster(cluster).remedy(remedy)
 }
 
 fn reset(incident: &Incident) -> Symptom {

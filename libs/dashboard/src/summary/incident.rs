@@ -26,6 +26,25 @@ pub(crate) enum IncidentKind {
     SentBack = 6,
     /// Proxies have ended open connections.
     Reset = 7,
+    /// Proxies cannot load or run a guard.
+    GuardFailing = 8,
+}
+
+/// What becomes of requests while their guard fails, the gravest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
+#[repr(i32)]
+#[non_exhaustive]
+pub enum GuardEffect {
+    /// An effect of a later release.
+    Unknown = 0,
+    /// They pass, because the guard's owner has chosen that.
+    Admits = 1,
+    /// They are denied.
+    Denies = 2,
+    /// The guard's last good version decides.
+    KeepsLastVersion = 3,
+    /// The same if the proxy has such a version, which control does not know. Otherwise they are denied.
+    KeepsOrDenies = 4,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -55,6 +74,11 @@ pub(crate) struct Incident {
     /// The part of the requests that it accepted, 0 to 1.
     #[prost(double, tag = "9")]
     pub(crate) accepted_ratio: f64,
+    /// The guard that has failed last, in words.
+    #[prost(string, tag = "10")]
+    pub(crate) guard: String,
+    #[prost(enumeration = "GuardEffect", tag = "11")]
+    pub(crate) effect: i32,
 }
 
 impl Incident {

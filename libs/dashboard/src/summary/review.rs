@@ -10,11 +10,14 @@ use isthmus_mesh::failover::drill::{RequestCounts, has_risen};
 
 use super::{
     acceptance::{Acceptance, MEMORY_MS},
-    incident::{Incident, IncidentKind, MAX_INCIDENTS},
+    incident::{GuardEffect, Incident, IncidentKind, MAX_INCIDENTS},
     part::OTHER,
     traffic::{FlowKey, Rejections, Traffic},
 };
+use crate::words::clip;
 
+/// The characters of the name of a guard.
+const MAX_GUARD: usize = 200;
 /// The number of streaks, besides those that break a promise.
 const MAX_STREAKS: usize = 2000;
 /// The requests of a caller must be harmed in this many windows.
@@ -56,6 +59,7 @@ enum Topic {
     Rejections,
     SentBack,
     Reset(&'static str),
+    Guard(GuardEffect),
 }
 
 #[derive(Debug, Default)]
@@ -69,6 +73,8 @@ struct Streak {
     by_mesh: u64,
     /// The cluster that did best before it began, with its requests.
     best_before: Option<(String, RequestCounts)>,
+    /// The guard that has failed last.
+    guard: String,
 }
 
 /// The reasons for which proxies end connections. Any workload may report others, which count as one.
@@ -91,6 +97,14 @@ impl Review {
         let reason = RESET_REASONS.into_iter().find(|known| *known == reason).unwrap_or("other");
         let key = Key::new(Topic::Reset(reason), FlowKey { caller: "", service, cluster: "" });
         self.extend(key, RequestCounts { requests: count, failed: count }, now_ms);
+    }
+
+    /// Notes that a proxy of a service cannot load or run a guard.
+    pub fn record_guard_failure(&mut self, service: &str, guard: &str, effect: GuardEffect, now_ms: u64) {
+        let key = Key::new(Topic::Guard(effect), FlowKey { caller: "", service, cluster: "" });
+        if let Some(streak) = self.extend(key, RequestCounts::default(), now_ms) {
+            streak.guard = clip(guard, MAX_GUARD);
+        }
     }
 
     /// Adds the incidents to a window that has ended. `ruled_out` has each service and cluster that had requests or open
@@ -208,7 +222,7 @@ impl Topic {
     fn gap_ms(&self) -> u64 {
         match self {
             Self::RuledOut | Self::Failures | Self::Rejections => CALLER_GAP_MS,
-            Self::SentBack | Self::Reset(_) => EVENT_GAP_MS,
+            Self::SentBack | Self::Reset(_) | Self::Guard(_) => EVENT_GAP_MS,
         }
     }
 }
@@ -241,6 +255,11 @@ impl Streak {
                     None => {}
                 }
                 if is_by_mesh { IncidentKind::Denied } else { IncidentKind::Rejected }
+            }
+            Topic::Guard(effect) => {
+                incident.guard.clone_from(&self.guard);
+                incident.set_effect(effect);
+                IncidentKind::GuardFailing
             }
             Topic::SentBack => IncidentKind::SentBack,
             Topic::Reset(reason) => {

@@ -9,7 +9,7 @@ use crate::{
         self, ConfigObject, ConfigState, Level, ServiceState,
         overview::{ProblemKind, Situation},
     },
-    summary::{Config, Counts, FlowKey, FlowTable, Part, Rejections, Review},
+    summary::{Config, Counts, FlowKey, FlowTable, GuardEffect, Part, Rejections, Review},
 };
 
 const WEST: &str = "us-west-1";
@@ -176,4 +176,16 @@ fn the_types_of_the_last_release_have_the_same_json() {
     run(&mut sample, 6, |_, _| {});
     let released = serde_json::to_value(sample.dashboard.mesh(None)).unwrap();
     assert_eq!(released, serde_json::to_value(sample.dashboard.overview(None)).unwrap());
+}
+
+#[test]
+fn a_failing_guard_is_shown_with_its_gravest_effect_for_half_a_minute() {
+    let mut story = Story::new();
+    story.review.record_guard_failure(SERVICE, "a script", GuardEffect::Denies, story.sample.now_ms);
+    story.review.record_guard_failure(SERVICE, "the\x1bauthorizer", GuardEffect::Admits, story.sample.now_ms);
+    let situation = story.windows(6, &[]);
+    assert_eq!(kinds(&situation), [ProblemKind::GuardFailing]);
+    let text = &situation.problems[0].text;
+    assert!(text.starts_with("the authorizer fails") && text.contains("pass unchecked"), "{text}");
+    assert_eq!(kinds(&story.windows(2, &[])), []);
 }

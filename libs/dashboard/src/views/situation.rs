@@ -54,9 +54,9 @@ pub(crate) fn situation(
                 "Requests have failed in the last seconds.".into()
             }
             // The next request may well fail.
-            _ if problems
-                .iter()
-                .any(|one| matches!(one.kind, ProblemKind::NeedsTransit | ProblemKind::PolicyRejected)) =>
+            _ if problems.iter().any(|one| {
+                matches!(one.kind, ProblemKind::NeedsTransit | ProblemKind::PolicyRejected | ProblemKind::GuardFailing)
+            }) =>
             {
                 "No request has failed in the last seconds.".into()
             }
@@ -156,6 +156,7 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
             sentence(&clusters, HAS, "a wrong clock").or_else(|| Some("A clock is wrong.".into()))
         }
         ProblemKind::AuthorityExpiring => sentence(&clusters, HAS, "a certificate authority that expires soon"),
+        ProblemKind::AuthorityRefused => sentence(&clusters, HAS, "a faulty certificate authority or revocation list"),
         ProblemKind::NoQuorum => Some("The federation has no quorum.".into()),
         ProblemKind::NotReplicating => sentence(&clusters, IS, "not replicating"),
         ProblemKind::NoPath | ProblemKind::Reinstalled => sentence(&clusters, IS, "not reached by all clusters"),
@@ -166,6 +167,7 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         ProblemKind::Unprotected => sentence(&services, IS, UNGUARDED),
         ProblemKind::PublicCertificateInvalid => sentence(&clusters, HAS, "an invalid public certificate"),
         ProblemKind::PublicCertificateExpiring => sentence(&clusters, HAS, "a public certificate that expires soon"),
+        ProblemKind::GuardFailing => sentence(&services, HAS, "a failing guard"),
         ProblemKind::PolicyRejected => sentence(&clusters, HAS, "a rejected policy"),
         ProblemKind::SpillRefused => sentence(&services, HAS, "a standby that refuses its requests"),
         ProblemKind::RequestsFail => sentence(&services, HAS, "callers whose requests fail"),

@@ -1,13 +1,13 @@
 //! Finds where a script uses what Envoy has and the sandbox lacks.
 //!
-//! Such a use raises an error, after which the request goes on without the rest of the script. So it must be found before.
+//! Such a use raises an error, which fails the request or skips the rest of the script. So it must be found before.
 //! The search goes by names, and passes over those that the script defines itself.
 
 use std::collections::BTreeSet;
 
 use super::{Fault, printable};
 use crate::{
-    engine::Callback,
+    callback::Callback,
     tokens::{
         Token::{self, Symbol, Text, Word},
         tokens,
@@ -31,6 +31,8 @@ const MISSING_FUNCTIONS: [&str; 3] = ["dofile", "loadfile", "newproxy"];
 const LOADERS: [&str; 3] = ["dofile", "loadfile", "require"];
 /// The methods that answer or change a message.
 const GUARDING_METHODS: [&str; 5] = ["add", "remove", "replace", "respond", "setBytes"];
+/// The ways to reach code by a name or a text that is computed.
+const INDIRECTIONS: [&str; 4] = ["_G", "getfenv", "load", "loadstring"];
 const OS_FUNCTIONS: [&str; 5] = ["clock", "date", "difftime", "getenv", "time"];
 /// The methods of Envoy's objects that are not offered, each with what to use in its place.
 const MISSING_METHODS: [(&[&str], &str); 5] = [
@@ -66,11 +68,14 @@ const UNCHECKED_LOAD: &str = "what it loads cannot be checked, and a script has 
 /// Characters of a name that a message quotes.
 const MAX_NAME: usize = 80;
 
-/// Returns the first use of a library or a method that scripts do not have.
+/// Returns the first use of a library or a method that scripts do not have, or a guard that cannot be called.
 #[must_use]
 pub fn unavailable(source: &str) -> Option<Fault> {
     let script = Script::new(source);
-    script.find(|before, tokens| script.why_unavailable(before, tokens)).next()
+    let missing = script.find(|before, tokens| script.why_unavailable(before, tokens)).next();
+    // A second mention of the name may make the function global.
+    let is_only_mention = || script.mentions(Callback::Request) == 1;
+    missing.or_else(|| script.local(Callback::Request).filter(|_| is_only_mention() && may_guard(source)))
 }
 
 /// Returns what has less effect than its author will expect.
@@ -88,13 +93,7 @@ pub fn warnings(source: &str) -> Vec<Fault> {
     });
     let mut faults: Vec<_> = unset.take(1).collect();
     let names = [Callback::Request, Callback::Response].map(Callback::name);
-    let hidden = script.find(|_, tokens| match tokens {
-        [Word("local"), Word("function"), Word(name), ..] if names.contains(name) => {
-            Some(format!("{name} is never called, because it is local; remove the word local"))
-        }
-        _ => None,
-    });
-    faults.extend(hidden.take(1));
+    faults.extend(script.local(Callback::Request).or_else(|| script.local(Callback::Response)));
     // The LuaJIT of this proxy accepts these operators, so scripts that are in use may have them.
     let unportable = script.find(|_, tokens| {
         let (written, usual) = match tokens {
@@ -115,7 +114,7 @@ pub fn warnings(source: &str) -> Vec<Fault> {
         _ => None,
     });
     faults.extend(unread.take(1));
-    if !script.tokens.iter().any(|token| matches!(token, Word(name) | Text(name) if names.contains(name))) {
+    if script.mentions(Callback::Request) + script.mentions(Callback::Response) == 0 {
         let reason = format!("the script has no effect; define the function {}", names.join(" or "));
         faults.push(Fault { line: None, reason });
     }
@@ -130,14 +129,28 @@ pub fn may_guard(source: &str) -> bool {
     // Tokens would not do, because a stray quote hides the rest of a script from them.
     source.lines().any(|line| {
         if has_callback {
-            let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-            return !line.trim_start().starts_with("--")
-                && words.any(|word| GUARDING_METHODS.contains(&word) || LOADERS.contains(&word));
+            return line_may_guard(line);
         }
         // The loaded code may define the callback.
         let argument = LOADERS.into_iter().find_map(|name| line.trim_start().strip_prefix(name));
         argument.is_some_and(|argument| argument.trim_start().starts_with(['(', '"', '\'']))
     })
+}
+
+fn line_may_guard(line: &str) -> bool {
+    // Code may follow the end of a long comment.
+    if line.trim_start().starts_with("--") && !line.contains("]]") {
+        return false;
+    }
+    let calls_computed_method = line.contains("](");
+    let mut words = line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    calls_computed_method
+        || words.any(|word| GUARDING_METHODS.contains(&word) || LOADERS.contains(&word) || INDIRECTIONS.contains(&word))
+}
+
+/// Returns true if a script may be a guard, and has the name `envoy_on_request` outside its comments and strings.
+pub(crate) fn declares_guard(source: &str) -> bool {
+    may_guard(source) && tokens(source).iter().any(|(token, _)| *token == Word(Callback::Request.name()))
 }
 
 /// Returns the clusters that are written as the first argument of `httpCall`, each with its line.
@@ -180,6 +193,20 @@ impl<'a> Script<'a> {
             let (before, tokens) = self.tokens.split_at(at);
             Some(Fault { line: Some(*line), reason: judge(before.last(), tokens)? })
         })
+    }
+
+    fn mentions(&self, callback: Callback) -> usize {
+        self.tokens.iter().filter(|token| matches!(token, Word(name) | Text(name) if *name == callback.name())).count()
+    }
+
+    /// Returns where a callback is defined as a local function.
+    fn local(&self, callback: Callback) -> Option<Fault> {
+        let name = callback.name();
+        let mut faults = self.find(|_, tokens| {
+            let is_local = tokens.starts_with(&[Word("local"), Word("function"), Word(name)]);
+            is_local.then(|| format!("{name} is never called, because it is local; remove the word local"))
+        });
+        faults.next()
     }
 
     fn why_unavailable(&self, before: Option<&Token<'a>>, tokens: &[Token<'a>]) -> Option<String> {

@@ -1,7 +1,7 @@
 //! What is found in a script without running it.
 
 use isthmus_lua::{
-    check::{called_clusters, syntax, unavailable, warnings},
+    check::{called_clusters, may_guard, syntax, unavailable, warnings},
     limits::MAX_SOURCE,
 };
 
@@ -97,4 +97,26 @@ fn an_invisible_character_is_refused_outside_strings_and_comments() {
         assert!(fault.line == Some(2) && fault.reason.contains(name), "{fault}");
         assert_eq!(syntax(&format!("größe = '{stray}' -- {stray}")), Ok(()));
     }
+}
+
+#[test]
+fn a_script_that_computes_what_it_calls_may_be_a_guard() {
+    for (statement, expected) in [
+        ("_G['req' .. 'uire']('auth').check(handle)", true),
+        ("handle[method](handle)", true),
+        ("loadstring(rules)()", true),
+        ("--[[ closed ]] handle:respond({})", true),
+        ("-- handle:respond({})", false),
+        ("handle:logInfo(names[1])", false),
+    ] {
+        let source = format!("function envoy_on_request(handle)\n{statement}\nend");
+        assert_eq!(may_guard(&source), expected, "{statement}");
+    }
+}
+
+#[test]
+fn a_guard_that_is_only_local_is_refused() {
+    let guard = "local function envoy_on_request(handle) handle:respond({}) end";
+    assert!(unavailable(guard).unwrap().reason.contains("because it is local"));
+    assert_eq!(unavailable(&format!("{guard} _G.envoy_on_request = envoy_on_request")), None);
 }

@@ -13,7 +13,7 @@ use crate::{
     clock::now,
     log_limit::LogLimit,
     routing::callout::request::{self, CONNECT_GRACE, GRPC, GRPC_PREFIX, grpc_message},
-    worker::Worker,
+    worker::{Worker, guard_failures::Effect},
 };
 
 const PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
@@ -33,10 +33,12 @@ pub(super) async fn ask(worker: &Rc<Worker>, limit: &GlobalLimit, descriptors: V
         Ok(Ok(Ok(answer))) => answer,
         _ => Err(format!("no answer within {timeout:?}")),
     };
-    if let Err(reason) = &answer
-        && LOG_LIMIT.allows(now())
-    {
-        tracing::warn!(host, port, reason, "the rate limit service fails; requests follow failure_mode_deny");
+    if let Err(reason) = &answer {
+        let effect = if limit.fails_closed { Effect::Denies } else { Effect::Admits };
+        worker.shared.guard_failures.record(format_args!("the rate limit service {host}:{port}"), effect);
+        if LOG_LIMIT.allows(now()) {
+            tracing::warn!(host, port, reason, "the rate limit service fails; requests follow failure_mode_deny");
+        }
     }
     answer.ok()
 }

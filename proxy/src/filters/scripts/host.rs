@@ -12,7 +12,7 @@ use isthmus_lua::{
     Call, Callback, Change, Ended, Failure, Host, LogLevel, Message, Property, Section, Subject, Wait,
     limits::{Limits, MAX_MEMORY, MAX_TIME},
 };
-use isthmus_mesh::model::filter::ScriptLimits;
+use isthmus_mesh::model::filter::{Action, ScriptLimits};
 use serde_json::{Map, Value};
 use tokio::time::timeout;
 
@@ -29,7 +29,7 @@ use super::{
 use crate::{
     protocol::body::buffered::READ_TIMEOUT,
     telemetry::head::{authority, is_grpc},
-    worker::script_programs::Compiled,
+    worker::{guard_failures::Effect, script_programs::Compiled},
 };
 
 /// Bytes of the fields that a script may write into one message, with 32 for each as in HTTP/2.
@@ -40,6 +40,7 @@ const BODY_COPIES: usize = 8;
 
 pub(super) struct ScriptHost {
     context: Rc<Context>,
+    script: Rc<Compiled>,
     log: Log,
     filter_context: Option<Rc<Map<String, Value>>>,
     limits: ScriptLimits,
@@ -58,6 +59,7 @@ impl ScriptHost {
     pub(super) fn new(context: &Rc<Context>, script: &Selected, head: Head, body: Body) -> Rc<Self> {
         Rc::new(Self {
             context: Rc::clone(context),
+            script: Rc::clone(&script.program),
             log: Log::new(context, script.filter),
             filter_context: script.filter_context.clone(),
             limits: script.limits,
@@ -83,30 +85,50 @@ impl ScriptHost {
         self.is_abandoned.set(true);
     }
 
-    pub(super) async fn run(self: Rc<Self>, script: Rc<Compiled>, callback: Callback) -> Result<(), Failure> {
+    pub(super) async fn run(self: Rc<Self>, callback: Callback) -> Result<(), Failure> {
         let on_fallback = |failure: &Failure| {
             let reason = format!("{failure}; the last version that has loaded stays in force");
             self.log.failure(failure.label(), &reason, true);
         };
-        self.context.worker.programs().run(&script, callback, Rc::<Self>::clone(&self), on_fallback).await
+        let programs = self.context.worker.programs();
+        let result = programs.run(&self.script, callback, Rc::<Self>::clone(&self), on_fallback).await;
+        if self.script.has_fallen_back() {
+            self.log.report(Effect::KeepsLastVersion);
+        }
+        result
     }
 
-    /// Records how the run has ended. An error of the script lets the message go on, as in Envoy. An exceeded limit does not,
-    /// because a client could otherwise pass a check by making it expensive.
+    /// Returns true if the rest of the script might have kept the message from its service.
+    fn may_guard(&self) -> bool {
+        // The metadata that a script sets can decide whether an authorizer is asked.
+        let reads_metadata = |action: &Action| matches!(action, Action::Authorize(own) if own.enabled_by.is_some());
+        matches!(*self.head(), Head::Request { .. })
+            && (self.script.may_guard()
+                || self.context.chain.filters.iter().any(|filter| reads_metadata(&filter.action)))
+    }
+
+    /// Records how the run has ended. In Envoy the message goes on after an error. Here it does so only if the script cannot
+    /// be a guard, because a client could otherwise pass a check by making it fail. No message goes on after an exceeded limit.
     pub(super) fn conclude(&self, result: Result<(), Failure>) -> Result<(), Ending> {
         if let Some(ending) = self.ending.take() {
             return Err(ending);
         }
         let Err(failure) = result else { return Ok(()) };
-        let goes_on = matches!(failure, Failure::Error(_));
+        let goes_on = matches!(failure, Failure::Error(_)) && !self.may_guard();
         let remedy = match failure {
+            Failure::Error(_) if !goes_on => {
+                "; correct the script, or use pcall where requests may pass after an error"
+            }
             Failure::Time => "; if it is correct, raise the annotation isthmus.dev/scriptTimeLimit of its object",
             Failure::Memory => "; if it is correct, raise the annotation isthmus.dev/scriptBodyLimit of its object",
             _ => "",
         };
         self.log.failure(failure.label(), &format_args!("{failure}{remedy}"), goes_on);
+        if goes_on {
+            return Ok(());
+        }
+        self.log.report(Effect::Denies);
         match failure {
-            Failure::Error(_) => Ok(()),
             Failure::Overflow => Err(Ending::Refused(StatusCode::SERVICE_UNAVAILABLE, "lua_overflow")),
             _ => Err(Ending::FAILED),
         }

@@ -6,6 +6,7 @@ use isthmus_lua::LogLevel;
 use tracing::Level;
 
 use super::context::Context;
+use crate::worker::guard_failures::Effect;
 
 /// The target of these lines, by which their level can be set as that of Envoy's logger with the same name.
 const TARGET: &str = "lua";
@@ -58,6 +59,11 @@ impl Log {
             let reason = reason.to_string();
             tracing::warn!(target: TARGET, script = self.script(), reason, message_goes_on, "a script has failed");
         }
+    }
+
+    /// Tells control that the script does not run as it is written.
+    pub(super) fn report(&self, effect: Effect) {
+        self.context.worker.shared.guard_failures.record(format_args!("the script of {}", self.script()), effect);
     }
 
     pub(super) fn failed_call(&self, cluster: &str, reason: &str) {

@@ -32,6 +32,14 @@ pub(super) struct Sources<'a> {
     pub(super) identity: &'a Identity,
 }
 
+/// A server that verifies its clients, and whose certificates or revocation lists cannot be used.
+#[derive(Clone, Copy)]
+pub(crate) struct BrokenVerifier {
+    pub(crate) port: u16,
+    /// If false, it refuses all clients.
+    pub(crate) has_last_version: bool,
+}
+
 #[derive(Default)]
 pub(super) struct Acceptors {
     /// By the settings, and by whether the server reads HTTP. The table in force keeps them while the next is built.
@@ -43,11 +51,16 @@ pub(super) struct Acceptors {
     /// The same, by name.
     users: BTreeSet<(String, Place)>,
     outdated: BTreeSet<Place>,
+    broken: BTreeMap<Place, BrokenVerifier>,
 }
 
 impl Acceptors {
     pub(super) fn at(&self, address: Address) -> ByPosition {
         self.by_listener.get(&address).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn broken_verifiers(&self) -> Vec<BrokenVerifier> {
+        self.broken.values().copied().collect()
     }
 
     /// Takes note that a credential came, changed or went.
@@ -63,6 +76,7 @@ impl Acceptors {
     /// Makes all servers read their files again.
     pub(super) fn forget_files(&mut self) {
         self.files = Files::default();
+        self.broken.clear();
         self.outdated.extend(self.credentials.keys().copied());
     }
 
@@ -74,7 +88,7 @@ impl Acceptors {
             // A server that is gone counts as a server without TLS.
             let server = listeners.tls_server(address, position).unwrap_or_default();
             self.index_credentials(place, &server.tls);
-            let acceptor = self.load(server.port, &server.tls, server.streams.is_none(), sources);
+            let acceptor = self.load(place, server.port, &server.tls, server.streams.is_none(), sources);
             let of_listener = self.by_listener.entry(address).or_default();
             match acceptor {
                 Some(acceptor) => of_listener.insert(position, acceptor),
@@ -103,11 +117,13 @@ impl Acceptors {
     /// resumed, and if the new certificates are invalid.
     pub(super) fn load(
         &mut self,
+        place: Place,
         port: u16,
         tls: &ServerTls,
         reads_http: bool,
         sources: Sources<'_>,
     ) -> Option<Arc<Acceptor>> {
+        self.broken.remove(&place);
         let key = (tls.clone(), reads_http);
         let known = self.known.remove(&key).and_then(|known| known.upgrade());
         let acceptor = match tls {
@@ -116,14 +132,20 @@ impl Acceptors {
                 known.unwrap_or_else(|| Acceptor::mesh(sources.identity, clients, reads_http).into())
             }
             ServerTls::Terminate(settings) => {
-                let warn = |reason: &String| tracing::warn!(port, reason, "a server's certificates cannot be used");
-                let material = self.material(settings, sources.credentials).inspect_err(warn).ok()?;
-                match known {
-                    Some(known) if known.material == material => known,
-                    _ => {
-                        Acceptor::new(settings, material, reads_http).inspect_err(warn).ok().map(Arc::new).or(known)?
+                let material = self.material(settings, sources.credentials);
+                // A Secret or a file that is gone has been withdrawn, so no earlier version stands in for it.
+                let known = known.filter(|_| material.is_ok());
+                let loaded = material.and_then(|material| match &known {
+                    Some(known) if known.material == material => Ok(Arc::clone(known)),
+                    _ => Acceptor::new(settings, material, reads_http).map(Arc::new),
+                });
+                if let Err(reason) = &loaded {
+                    tracing::warn!(port, reason, "a server's certificates cannot be used");
+                    if settings.clients.is_some() {
+                        self.broken.insert(place, BrokenVerifier { port, has_last_version: known.is_some() });
                     }
                 }
+                loaded.ok().or(known)?
             }
         };
         // A search for unused entries at every insertion would take quadratic time.

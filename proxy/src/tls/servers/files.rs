@@ -31,5 +31,7 @@ fn read(path: &str) -> Result<String, String> {
     if !metadata.is_file() || !(1..=MAX_BYTES as u64).contains(&metadata.len()) {
         return Err(format!("{path} is not a file of 1 to {MAX_BYTES} bytes"));
     }
-    fs::read_to_string(path).map(|text| without_byte_order_marks(&text)).map_err(explain)
+    let text = without_byte_order_marks(&fs::read_to_string(path).map_err(explain)?);
+    // A blank revocation list would pass for a server without one.
+    if text.trim().is_empty() { Err(format!("{path} has only white space")) } else { Ok(text) }
 }

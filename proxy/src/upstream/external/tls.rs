@@ -99,7 +99,7 @@ async fn read_certificates(settings: &ClientTls, credentials: &Credentials) -> i
             chain: read_file(credentials, settings.certificate_file.as_ref().filter(|_| is_mutual)).await?,
             private_key: read_file(credentials, settings.key_file.as_ref().filter(|_| is_mutual)).await?,
             roots: read_file(credentials, ca_file).await?,
-            revocations: read_file(credentials, settings.crl_file.as_ref()).await?,
+            revocations: read_revocations(credentials, settings.crl_file.as_ref()).await?,
         },
     };
     if let Some(name) = &settings.ca_credential_name {
@@ -127,6 +127,17 @@ fn read_secret(credentials: &Credentials, name: &str) -> io::Result<Pem> {
             "this proxy has no Secret {name}; create it, with its service account in {annotation}"
         ))
     })
+}
+
+/// A failed download leaves an empty file, which must not pass for a rule without a list.
+async fn read_revocations(credentials: &Credentials, path: Option<&String>) -> io::Result<String> {
+    let text = read_file(credentials, path).await?;
+    match path {
+        Some(path) if text.is_empty() => {
+            Err(io::Error::other(format!("the revocation list {path} is empty; write it again, or remove caCrl")))
+        }
+        _ => Ok(text),
+    }
 }
 
 async fn read_file(credentials: &Credentials, path: Option<&String>) -> io::Result<String> {

@@ -97,6 +97,12 @@ impl FakeControl {
         lines
     }
 
+    /// Returns the guards whose failures were reported.
+    pub fn failed_guards(&self) -> Vec<String> {
+        let state = self.0.lock().unwrap();
+        state.reports.iter().flat_map(|report| &report.guard_failures).map(|failure| failure.guard.clone()).collect()
+    }
+
     /// Returns the sum of the load reports for a service and a cluster.
     pub fn load_report(&self, service: &str, cluster: &str) -> ServiceLoadReport {
         let mut sum = ServiceLoadReport::default();

@@ -10,7 +10,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::{PROTOCOLS, assert_fails, entry, get, object, start, static_entry};
-use crate::support::{PORT, Sidecar, echo::Speaks, eventually, ways::Way};
+use crate::support::{
+    PORT, Sidecar,
+    echo::Speaks,
+    eventually,
+    ways::Way,
+    yaml::{mesh_config, security_object},
+};
 
 const HOST: &str = "api.example.test";
 
@@ -86,6 +92,7 @@ async fn a_sidecar_originates_tls_and_verifies_the_server() {
         (0, "SIMPLE, caCertificates: DIR/empty", Some("no root certificate")),
         (0, "SIMPLE, caCertificates: DIR/missing", Some("cannot read")),
         (0, "SIMPLE, caCertificates: DIR/ca.crt, caCrl: DIR/ca.crt", Some("revocation list cannot be read")),
+        (0, "SIMPLE, caCertificates: DIR/ca.crt, caCrl: DIR/empty", Some("is empty")),
         (0, "SIMPLE, caCertificates: DIR/ca.crt, sni: b.test", Some("is not for b.test")),
         (0, "SIMPLE, caCertificates: DIR/ca.crt, subjectAltNames: [c.test]", Some("is not for c.test")),
         (0, "SIMPLE, credentialName: client, sni: b.test, subjectAltNames: [api.example.test]", None),
@@ -267,4 +274,23 @@ async fn istio_mutual_reaches_a_service_that_an_entry_names_and_only_the_listed_
     for host in hosts {
         assert_fails(&get(&mesh, host).await, 503, "bookinfo/details, which subjectAltNames");
     }
+}
+
+#[tokio::test]
+async fn an_authorizer_whose_tls_rule_is_hidden_is_not_called_in_plaintext() {
+    let (mut mesh, outside) = start().await;
+    let provider = format!("extensionProviders: [{{name: own, envoyExtAuthzHttp: {{service: {HOST}, port: 80}}}}]");
+    let custom = "selector: {matchLabels: {app: ratings}}, action: CUSTOM, provider: {name: own}, rules: [{}]";
+    let guard = mesh_config(&provider) + &security_object("AuthorizationPolicy", "a", custom);
+    for (mode, status) in [("DISABLE", 200), ("SIMPLE", 403)] {
+        let rule = format!("host: {HOST}, exportTo: [.], trafficPolicy: {{tls: {{mode: {mode}}}}}");
+        let objects = static_entry(HOST, "HTTP", outside) + &object("DestinationRule", "api", &rule);
+        mesh.apply(&(guard.clone() + &objects.replace("bookinfo", "other"))).await;
+        assert_eq!(mesh.clients("ratings")[0].get("/", &[]).await.status, status, "{mode}");
+    }
+    eventually("the report of the failure", || async {
+        let guards = mesh.east.fake_control.failed_guards();
+        if guards.contains(&format!("the authorizer {HOST}:80")) { Ok(()) } else { Err(format!("{guards:?}")) }
+    })
+    .await;
 }

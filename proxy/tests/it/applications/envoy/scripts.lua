@@ -346,15 +346,12 @@ function envoy_on_request(handle)
   handle:respond({[":status"] = headers[":status"]}, body)
 end
 
---- an error in the middle
+--- an error in the middle of a response
 --> GET /
-function envoy_on_request(handle)
-  handle:headers():add("x-before", "true")
-  handle:headers():add("x-user", "id-" .. handle:headers():get("x-missing"))
-  handle:headers():add("x-after", "true")
-end
 function envoy_on_response(handle)
+  handle:headers():add("x-before", "true")
   handle:respond({[":status"] = "500"}, "too late")
+  handle:headers():add("x-after", "true")
 end
 
 --- errors that are caught

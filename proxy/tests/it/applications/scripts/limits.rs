@@ -34,13 +34,17 @@ async fn requests_pass_a_script_while_it_loops_for_others() {
 }
 
 #[tokio::test]
-async fn only_an_error_of_the_script_lets_the_request_pass() {
+async fn only_an_error_of_a_script_that_is_no_guard_lets_the_request_pass() {
     let mut mesh = YamlMesh::start("").await;
     let client = mesh.clients("ratings").remove(0);
     for (script, reason, status) in [
-        // It comes first, so that no earlier version stands in for it.
+        // They come first, so that no earlier version stands in for them.
         (on_request("") + "error('a')", "load", 500),
+        ("if missing then function envoy_on_request(handle) handle:respond({}) end end".into(), "load", 500),
         (on_request("error('a')"), "error", 200),
+        (on_request("if headers:get('x-key'):lower() ~= 'a' then handle:respond({}) end"), "error", 500),
+        (on_request("_G['do' .. 'file']('auth.lua')"), "error", 500),
+        ("_G['envoy_on' .. '_request'] = function() error('a') end".into(), "error", 500),
         (on_request("local text = ('a'):rep(2^30)"), "memory", 500),
         (on_request("for index = 1, 1e6 do headers:add('a', 'b') end"), "invalid", 500),
         ("function envoy_on_response() local text = string.rep(1, 2^30) end".into(), "memory", 500),
