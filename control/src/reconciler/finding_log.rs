@@ -19,7 +19,7 @@ pub(super) fn log<'a>(diagnostics: impl Iterator<Item = &'a Diagnostic>) {
                 tracing::warn!(%diagnostic, similar, "an object refers to something that does not exist; the rest of it is active");
             }
             Kind::DeniesAll => {
-                tracing::error!(%diagnostic, similar, "a security policy cannot be used; what it selects is denied");
+                tracing::error!(%diagnostic, similar, "a guard cannot be used; what it selects is denied");
             }
             Kind::NotEnforced => tracing::warn!(%diagnostic, similar, "a security policy is not enforced everywhere"),
             Kind::Unsupported => {

@@ -12,7 +12,7 @@ use super::{
     directory,
     last_valid::{Unreadable, ValidatedFiles},
     parser::Parser,
-    rejected_policies::RejectedPolicies,
+    rejected_policies::{RejectedPolicies, is_stand_in},
     saved_texts::{SavedState, SavedTexts},
     unique_objects::UniqueObjects,
     unopened,
@@ -224,17 +224,15 @@ fn parse_changed_file(
     objects::parse_changed(file, text, (last_valid, objects)).map(Arc::new)
 }
 
-/// Parses the last valid text of a file. Earlier releases accepted some Lua scripts that are refused now, so that text may
-/// have one. The file's other objects must not vanish with the upgrade.
+/// Parses the last valid text of a file. Earlier releases accepted some guards that are refused now, so that text may have
+/// one. The file's other objects must not vanish with the upgrade.
 fn parse_saved_file(file: &str, text: &str) -> Result<Arc<Objects>, Vec<Diagnostic>> {
+    const STRICTER_FIELDS: [&str; 3] = ["spec.configPatches[", "spec.lua", "metadata."];
     parse_file(file, text).or_else(|errors| {
-        if !errors
-            .iter()
-            .all(|error| error.field.starts_with("spec.configPatches[") || error.field.starts_with("spec.lua"))
-        {
+        if !errors.iter().all(|error| STRICTER_FIELDS.iter().any(|field| error.field.starts_with(field))) {
             return Err(errors);
         }
-        let guards = recover_policies(text).into_iter().filter(|object| object.source.is_partial);
+        let guards = recover_policies(text).into_iter().filter(is_stand_in);
         let mut objects: Vec<_> = parse_documents(file, text).into_iter().flatten().chain(guards).collect();
         objects.sort_by_key(|object| object.line);
         Ok(Arc::new(objects.into_iter().map(Arc::new).collect()))

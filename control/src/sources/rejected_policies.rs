@@ -1,9 +1,12 @@
-//! Keeps the security policies of a rejected file from being lost with it.
+//! Keeps the policies of a rejected file from being lost with it.
 //!
 //! A policy that the last valid version of any file has stays as it is there. A new one takes effect if it is valid
-//! itself, and otherwise denies what it selects. A filter that may be a guard counts as a policy.
+//! itself, and otherwise denies what it selects. Every guard counts as a policy.
 //!
 //! The promises of FailoverPolicies are kept too, and those of an edit are added to the last valid version.
+
+#[cfg(test)]
+mod properties;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -54,18 +57,23 @@ impl RejectedPolicies {
     }
 
     fn add_new_policies(&self, active: &mut Files) {
-        let in_force: HashSet<_> = active.values().flat_map(|objects| policies(objects)).map(identity).collect();
+        let kinds: HashSet<_> =
+            self.0.values().flat_map(|(_, objects)| objects.iter()).map(|one| one.body.kind()).collect();
+        let all = || active.values().flat_map(|objects| of_kinds(objects, &kinds));
+        let in_force: HashSet<_> = all().map(identity).collect();
+        // A cluster has one mesh configuration, whatever its name.
+        let has_config = all().any(is_mesh_config);
         for (file, (_, current)) in self.with_policies() {
             let last_valid = active.get(file).cloned().unwrap_or_default();
-            let written: HashMap<_, _> = policies(current).map(|policy| (identity(policy), policy)).collect();
-            let vanished = policies(&last_valid).filter(|old| !written.contains_key(&identity(old)));
+            let written: HashMap<_, _> = of_kinds(current, &kinds).map(|policy| (identity(policy), policy)).collect();
+            let vanished = of_kinds(&last_valid, &kinds).filter(|old| !written.contains_key(&identity(old)));
             let damaged: HashSet<_> = vanished.flat_map(names_after_damage).collect();
             let is_new =
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
-            let new = current.iter().filter(is_new).cloned();
+            let new = current.iter().filter(is_new).filter(|policy| !has_config || !is_mesh_config(policy)).cloned();
             let kept = last_valid.at_current_lines().map(|object| with_edited_promises(object, &written));
             let extended =
-                policies(&last_valid).filter_map(|old| for_added_services(old, written.get(&identity(old))?));
+                of_kinds(&last_valid, &kinds).filter_map(|old| for_added_services(old, written.get(&identity(old))?));
             let mut objects: Vec<_> = kept.chain(new).chain(extended).collect();
             objects.sort_by_key(|object| object.line);
             active.insert(file.clone(), Arc::new(objects.into_iter().collect()));
@@ -73,13 +81,17 @@ impl RejectedPolicies {
     }
 }
 
-fn policies(objects: &Objects) -> impl Iterator<Item = &Object> {
-    objects.iter().map(AsRef::as_ref).filter(|object| {
-        matches!(
-            object.body,
-            Body::Security(_) | Body::FailoverPolicy(_) | Body::EnvoyFilter(_) | Body::TrafficExtension(_)
-        )
-    })
+fn of_kinds<'a>(objects: &'a Objects, kinds: &HashSet<&str>) -> impl Iterator<Item = &'a Object> {
+    objects.iter().map(AsRef::as_ref).filter(|object| kinds.contains(object.body.kind()))
+}
+
+fn is_mesh_config(object: &Object) -> bool {
+    matches!(object.body, Body::MeshConfig(_))
+}
+
+/// Returns true for what remains of an invalid policy.
+pub(super) fn is_stand_in(policy: &Object) -> bool {
+    policy.source.is_partial || matches!(policy.body, Body::Security(SecuritySpec::Invalid(..)))
 }
 
 /// Adds the promises of its rejected version to a FailoverPolicy. `written` is by identity.
@@ -117,10 +129,7 @@ fn names_after_damage(policy: &Object) -> [(&str, &str); 2] {
 
 /// Returns true if a policy is invalid and has one of the [`names_after_damage`] of earlier policies.
 fn is_damaged_version(policy: &Object, names: &HashSet<(&str, &str)>) -> bool {
-    if policy.source.is_partial {
-        return names.contains(&(policy.body.kind(), policy.metadata.name.as_str()));
-    }
-    matches!(policy.body, Body::Security(SecuritySpec::Invalid(kind, _)) if names.contains(&(kind, policy.metadata.name.as_str())))
+    is_stand_in(policy) && names.contains(&(policy.body.kind(), policy.metadata.name.as_str()))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! objects that refer to it get no message for that.
 
 mod cluster;
+mod denials;
 mod ingress_ports;
 mod message;
 mod unreachable;
@@ -14,9 +15,12 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_mesh::model::ingress::OwnGateways;
+use isthmus_mesh::{model::ingress::OwnGateways, name::InvalidName, telemetry::MeshConfig};
 
-pub use self::message::{Code, Level, Message};
+pub use self::{
+    denials::{Denials, RunningPod, denials},
+    message::{Code, Level, Message},
+};
 use crate::{
     compile::{Compiled, Files, Finding, Workload, finding::Kind},
     resource::{
@@ -64,29 +68,11 @@ pub struct Analysis {
 ///
 /// # Errors
 /// Fails if `namespace` is not a valid name.
-pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, isthmus_mesh::name::InvalidName> {
+pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, InvalidName> {
     isthmus_mesh::name::ServiceName::new(namespace, "any")?;
     let mut contents = Contents::default();
     files.iter().for_each(|file| contents.add_file(file, namespace));
-    let unique = deduplicate(&contents.files, |_, _| false);
-    let compiled = cluster::compile(unique.files, &contents.workloads)?;
-    let mut messages = std::mem::take(&mut contents.errors);
-    for error in unique.errors {
-        let object = contents.document_at(&error.file, error.line).map(title).unwrap_or_default();
-        messages.push(Message::of_error(error, Code::DUPLICATE, object));
-    }
-    let has_refusals = !messages.is_empty();
-    messages.extend(compiled.findings.iter().filter_map(|finding| contents.of_finding(finding)));
-    messages.extend(contents.unreachable_rules());
-    messages.extend(contents.waypoints());
-    messages.extend(contents.ambient_namespaces());
-    messages.append(&mut contents.warnings);
-    messages.extend(ingress_ports::find(&compiled).into_iter().filter_map(|found| contents.of_missing_port(found)));
-    messages.sort();
-    messages.dedup();
-    let own_gateways = contents.own_gateways();
-    let Contents { objects, passed_over, workloads, .. } = contents;
-    Ok(Analysis { messages, has_refusals, objects, passed_over, compiled, workloads, own_gateways })
+    contents.analyze()
 }
 
 /// What the files have.
@@ -100,6 +86,8 @@ struct Contents {
     /// The services that ServiceImports stand for, as `namespace/name`.
     imports: BTreeSet<String>,
     workloads: Vec<Arc<Workload>>,
+    /// The guards of refused files, by the file and the line of the nearest error.
+    recovered: BTreeMap<(String, u64), Vec<Object>>,
     errors: Vec<Message>,
     /// The warnings about documents that are passed over.
     warnings: Vec<Message>,
@@ -108,9 +96,43 @@ struct Contents {
 }
 
 impl Contents {
+    fn analyze(&self) -> Result<Analysis, InvalidName> {
+        let unique = deduplicate(&self.files, |_, _| false);
+        let compiled = cluster::compile(unique.files, &self.workloads)?;
+        let mut messages = self.errors.clone();
+        for error in unique.errors {
+            let object = self.document_at(&error.file, error.line).map(title).unwrap_or_default();
+            messages.push(Message::of_error(error, Code::DUPLICATE, object));
+        }
+        let has_refusals = !messages.is_empty();
+        messages.extend(compiled.findings.iter().filter_map(|finding| self.of_finding(finding)));
+        messages.extend(self.unreachable_rules());
+        messages.extend(self.waypoints());
+        messages.extend(self.ambient_namespaces());
+        messages.extend_from_slice(&self.warnings);
+        messages.extend(ingress_ports::find(&compiled).into_iter().filter_map(|found| self.of_missing_port(found)));
+        messages.sort();
+        messages.dedup();
+        Ok(Analysis {
+            messages,
+            has_refusals,
+            objects: self.objects,
+            passed_over: self.passed_over.clone(),
+            compiled,
+            workloads: self.workloads.clone(),
+            own_gateways: self.mesh_config().map(OwnGateways::new).unwrap_or_default(),
+        })
+    }
+
     fn add_file(&mut self, file: &InputFile, namespace: &str) {
         match &file.text {
-            Ok(text) => read_documents(&file.name, text, namespace).for_each(|document| self.add(file, document)),
+            Ok(text) => {
+                let earlier = self.errors.len();
+                read_documents(&file.name, text, namespace).for_each(|document| self.add(file, document));
+                for (line, guard) in denials::mark(text, self.errors.get_mut(earlier..).unwrap_or_default()) {
+                    self.recovered.entry((file.name.clone(), line)).or_default().push(guard);
+                }
+            }
             Err(reason) => {
                 let error =
                     ObjectError { file: file.name.clone(), line: 0, field: String::new(), reason: reason.clone() };
@@ -142,12 +164,11 @@ impl Contents {
         }
     }
 
-    fn own_gateways(&self) -> OwnGateways {
-        let configured = self.documents.values().find_map(|document| match &document.object.as_ref()?.body {
-            Body::MeshConfig(config) => Some(OwnGateways::new(config)),
+    fn mesh_config(&self) -> Option<&MeshConfig> {
+        self.documents.values().find_map(|document| match &document.object.as_ref()?.body {
+            Body::MeshConfig(config) => Some(&**config),
             _ => None,
-        });
-        configured.unwrap_or_default()
+        })
     }
 
     fn document_at(&self, file: &str, line: u64) -> Option<&Document> {
@@ -245,10 +266,7 @@ impl Contents {
 fn message(file: &str, document: &Document, class: (Level, Code), fault: (String, String)) -> Option<Message> {
     let ((level, code), (field, reason)) = (class, fault);
     let object = document.object.as_ref().filter(|_| document.is_intact(&field))?;
-    if is_suppressed(document, code) {
-        return None;
-    }
-    Some(Message {
+    let message = Message {
         file: file.into(),
         line: object.line_of(&field),
         field,
@@ -257,7 +275,9 @@ fn message(file: &str, document: &Document, class: (Level, Code), fault: (String
         object: title(document),
         reason,
         is_advice: false,
-    })
+    };
+    // An annotation can hide a message, but would not end the denial.
+    (message.is_denial() || !is_suppressed(document, code)).then_some(message)
 }
 
 fn is_suppressed(document: &Document, code: Code) -> bool {

@@ -75,7 +75,7 @@ mod waypoints;
 mod workload_resources;
 
 pub(crate) use self::compiled::whole_gateways;
-pub(crate) use self::filters::envoy_filter::denial::CONSEQUENCE as DENIAL_CONSEQUENCE;
+pub(crate) use self::inputs::root_namespaces::RootNamespaces;
 pub(crate) use self::statements::is_ignored_label;
 pub use self::{
     compilation::Compilation,

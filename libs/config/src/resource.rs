@@ -4,12 +4,14 @@
 //! without an unsupported one. A document with an error makes its whole file invalid, but no other file.
 
 pub(crate) mod accept_loss;
+pub mod cluster_annotations;
 pub mod config_map;
 pub mod consumer;
 pub mod cost;
 pub mod duplicates;
 mod error;
 pub mod gateway_api;
+pub(crate) mod guard;
 pub mod ingress;
 pub mod istio;
 pub mod kubernetes;
@@ -21,6 +23,7 @@ pub mod rate_limit;
 pub mod rollout;
 pub mod secret;
 pub mod slice;
+mod spelling;
 
 use std::collections::BTreeMap;
 
@@ -38,6 +41,7 @@ pub use parse::{
 };
 pub(crate) use parse::{copies, near_misses};
 pub use parsed_file::{Files, ParsedFile};
+pub(crate) use spelling::nearest;
 
 /// An object's `metadata`. Fields that have no effect here are ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,7 +131,7 @@ pub enum Body {
     Sidecar(Box<istio::sidecar::SidecarSpec>),
     /// `networking.istio.io` EnvoyFilter.
     EnvoyFilter(Box<istio::envoy_filter::EnvoyFilterSpec>),
-    /// `extensions.istio.io` TrafficExtension.
+    /// `extensions.istio.io` TrafficExtension, or what stands in for a WasmPlugin.
     TrafficExtension(Box<istio::traffic_extension::TrafficExtensionSpec>),
     /// Any kind of `security.istio.io`.
     Security(istio::security::SecuritySpec),
@@ -166,7 +170,7 @@ impl Body {
             Self::WorkloadEntry(_) => "WorkloadEntry",
             Self::Sidecar(_) => "Sidecar",
             Self::EnvoyFilter(_) => "EnvoyFilter",
-            Self::TrafficExtension(_) => "TrafficExtension",
+            Self::TrafficExtension(spec) => spec.kind(),
             Self::Security(spec) => spec.kind(),
             Self::RateLimit(_) => "RateLimit",
             Self::Rollout(rollout) => rollout.kind(),

@@ -66,7 +66,7 @@ fn as_file(index: usize, object: &Value) -> InputFile {
 
 /// Returns true for the message that all Gateways share one ingress. On Kubernetes each has proxies of its own.
 fn is_only_true_of_files(message: &Message, object: &Value) -> bool {
-    security::KINDS.contains(&kind_of(object))
+    (security::KINDS.contains(&kind_of(object)) || kind_of(object) == "TrafficExtension")
         && message.code.name == "Unsupported"
         && message.field.starts_with("spec.targetRef")
 }

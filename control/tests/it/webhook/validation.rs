@@ -78,8 +78,11 @@ async fn deletions_and_metadata_changes_are_always_allowed() {
 #[tokio::test]
 async fn a_kind_without_effect_is_allowed_with_a_warning() {
     let server = WebhookServer::new(13);
-    let policy =
+    let mut policy =
         json!({ "apiVersion": "extensions.istio.io/v1alpha1", "kind": "WasmPlugin", "metadata": { "name": "a" } });
+    let response = server.review("/validate", admission_request("CREATE", &policy, &Value::Null)).await;
+    assert!(response["warnings"][0].as_str().unwrap().contains("get 403"), "{response}");
+    policy["spec"] = json!({ "failStrategy": "FAIL_OPEN" });
     let response = server.review("/validate", admission_request("CREATE", &policy, &Value::Null)).await;
     assert_eq!(response["allowed"], true);
     let warning = response["warnings"][0].as_str().unwrap();

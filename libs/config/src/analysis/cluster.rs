@@ -11,7 +11,7 @@ use isthmus_mesh::{
 
 use crate::{
     compile::{self, AddressIndexes, Compiled, Files, Inputs, LocalCluster, Workload},
-    resource::Document,
+    resource::{Document, PodTemplate},
 };
 
 const CLUSTER: &str = "local";
@@ -49,7 +49,10 @@ pub(super) fn compile(files: Files, workloads: &[Arc<Workload>]) -> Result<Compi
 
 /// Returns a pod of a Deployment or a similar object. It has the object's name and no address.
 pub(super) fn workload(Document { namespace, name, pods, .. }: &Document) -> Option<Workload> {
-    let pods = pods.clone()?;
+    pod(namespace, name, pods.clone()?)
+}
+
+pub(super) fn pod(namespace: &str, name: &str, pods: PodTemplate) -> Option<Workload> {
     Some(Workload {
         sidecar: Default::default(),
         captured_ports: None,

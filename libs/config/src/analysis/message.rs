@@ -6,11 +6,8 @@ use isthmus_mesh::escape;
 use serde::Serialize;
 
 use crate::{
-    compile::{DENIAL_CONSEQUENCE, finding::Kind},
-    resource::{
-        ObjectError,
-        istio::{script::GUARD_CONSEQUENCE, security},
-    },
+    compile::finding::Kind,
+    resource::{ObjectError, guard::consequence, istio::security},
 };
 
 /// How serious a message is.
@@ -140,10 +137,10 @@ impl Message {
         Self { file, line, field, level: Level::Error, code, object, reason, is_advice: false }
     }
 
-    /// Returns true if it is about a refused authorizer or script, in whose place proxies deny requests.
+    /// Returns true if it is about a guard that cannot be used, in whose place proxies deny requests.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        self.reason.ends_with(DENIAL_CONSEQUENCE) || self.reason.ends_with(GUARD_CONSEQUENCE)
+        consequence::ALL.iter().any(|end| self.reason.ends_with(end))
     }
 
     /// Returns object, field and reason.

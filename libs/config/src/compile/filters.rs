@@ -1,12 +1,15 @@
 //! Compiles RateLimits, EnvoyFilters and TrafficExtensions into the filters of each namespace. An object applies whole or
 //! not at all.
 
+mod denial;
 pub(super) mod envoy_filter;
+mod fallbacks;
 mod process_access;
 pub(super) mod rate_limit;
 mod references;
 mod script_coverage;
 pub(super) mod scripts;
+mod targets;
 mod tls_coverage;
 mod traffic_extension;
 
@@ -23,7 +26,7 @@ use super::{
     routing::precedence::precedence,
     shared_sources::{SharedOutput, SharedSources},
 };
-use crate::resource::Body;
+use crate::resource::{Body, guard::consequence};
 
 /// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
 const MAX_BYTES: usize = 512 * 1024;
@@ -40,28 +43,30 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let mut positions = vec![];
     for located in objects {
         let own = located.namespace();
-        let (namespace, compiled) = match &located.object.body {
-            Body::RateLimit(spec) => (Some(own), Ok(rate_limit::filters(located, spec))),
+        let namespace = targets::namespace(located, &roots);
+        let (filters, bytes) = namespaces.entry(namespace).or_default();
+        if located.object.source.is_partial {
+            denial::add(located, sources.objects, filters, bytes);
+            continue;
+        }
+        let compiled = match &located.object.body {
+            Body::RateLimit(spec) => Ok(rate_limit::filters(located, spec)),
             Body::EnvoyFilter(spec) => {
                 let compiled = envoy_filter::filters(located, spec, &called_clusters, &mut output.findings);
-                let compiled = compiled.and_then(|filters| {
+                compiled.and_then(|filters| {
                     if !roots.contains(own) {
                         process_access::check_log_files(&filters)?;
                         output.findings.extend(process_access::report_ambient_pods(located, &filters, sources));
                     }
-                    scripts::complete(located, filters)
-                });
-                ((!roots.contains(own)).then_some(own), compiled)
+                    Ok(scripts::complete(located, filters))
+                })
             }
             Body::TrafficExtension(spec) => {
                 let compiled = traffic_extension::filters(located, spec, sources.objects, &mut output.findings);
-                // A target is in the object's own namespace, also if that is a root namespace.
-                let is_for_all = roots.contains(own) && spec.target_refs.is_empty();
-                ((!is_for_all).then_some(own), scripts::complete(located, compiled))
+                Ok(scripts::complete(located, compiled))
             }
             _ => continue,
         };
-        let (filters, bytes) = namespaces.entry(namespace).or_default();
         let refusal = match compiled.map(|new| (json_size(&new), new)) {
             Err(refusal) => Some(refusal),
             Ok((size, _)) if *bytes + size > MAX_BYTES => {
@@ -85,8 +90,10 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             }
         };
         if let Some((field, mut reason)) = refusal {
-            if envoy_filter::denial::add(located, sources.objects, filters, bytes, MAX_BYTES) {
-                reason.push_str(envoy_filter::denial::CONSEQUENCE);
+            denial::add(located, sources.objects, filters, bytes);
+            if let Some(guard) = located.object.guard() {
+                let denied = if guard.connections.is_some() { consequence::WORKLOADS } else { consequence::REQUESTS };
+                reason = format!("{reason}. Until then, {denied}");
             }
             output.findings.push(located.finding(Kind::FullyInvalid, field, reason));
         }
@@ -96,7 +103,10 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
         .filter_map(|(located, namespace, range)| Some((located, namespaces.get(&namespace)?.0.get(range)?)))
         .collect();
     references::report(&accepted, &sources.reader, &mut output.findings);
-    scripts::report_unknown_names(&with_scripts, &mut output.findings);
+    scripts::report_unknown_clusters(&with_scripts, &mut output.findings);
+    for (namespace, denial) in scripts::check_named_sources(&with_scripts, &mut output.findings) {
+        namespaces.entry(namespace).or_default().0.push(denial);
+    }
     for (namespace, (filters, _)) in namespaces.into_iter().filter(|(_, (filters, _))| !filters.is_empty()) {
         output.resources.push(Resource::Filters(Filters::new(namespace.map(Into::into), filters)));
     }

@@ -50,7 +50,7 @@ pub enum Kind {
     NoProvider,
     /// It is a security policy that some or all of its workloads do not enforce.
     NotEnforced,
-    /// It is a security policy that cannot be used, so all requests to its workloads are denied.
+    /// It is a guard that cannot be used, so all requests that it is for are denied.
     DeniesAll,
     /// It exports a service, of which other clusters cannot reach a port or some pods.
     NotExported,

@@ -12,7 +12,7 @@ use isthmus_mesh::{
 
 use super::{
     filters::{envoy_filter, scripts},
-    inputs::{hosts, local_objects::LocalObjects, located::Located, root_namespaces::RootNamespaces},
+    inputs::{hosts, located::Located, root_namespaces::RootNamespaces},
     misplaced::has_mesh_wide_form,
 };
 use crate::resource::{Body, Object, duplicates::identity, gateway_api::Spec};
@@ -81,13 +81,13 @@ pub fn find(objects: &[Object], config: &MeshConfig) -> Vec<RootChange> {
     objects.iter().filter(|object| !has_no_effect(object)).filter_map(change).collect()
 }
 
-/// Returns true for an EnvoyFilter that cannot be translated, such as those that Istio installs for its statistics. One
-/// with an authorizer has an effect all the same: it denies requests.
+/// Returns true for an EnvoyFilter that cannot be translated, such as those that Istio installs for its statistics. A
+/// guard has an effect all the same: it denies requests.
 fn has_no_effect(object: &Object) -> bool {
     let Body::EnvoyFilter(spec) = &object.body else { return false };
     let located = Located { file: "".into(), index: 0, object: Arc::new(object.clone()) };
     let is_refused = envoy_filter::filters(&located, spec, &scripts::quoted_texts([&located]), &mut vec![]).is_err();
-    is_refused && !envoy_filter::denial::add(&located, &LocalObjects::default(), &mut vec![], &mut 0, 0)
+    is_refused && object.guard().is_none()
 }
 
 /// Returns true if the first root namespace has the default of the object's kind. All EnvoyFilters apply together.

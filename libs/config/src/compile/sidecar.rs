@@ -13,6 +13,7 @@ use super::{
     inputs::{
         located::Located,
         mesh_config::mesh_config,
+        namespace_limits::MAX_SIDECARS,
         root_namespaces::{RootNamespaces, why_not_default},
         workloads::selects,
     },
@@ -24,8 +25,6 @@ use crate::resource::{
     istio::sidecar::{CaptureMode, OutboundMode, SidecarSpec},
 };
 
-/// The most objects of one namespace. Proxies get them in one message.
-const MAX_OBJECTS: usize = 500;
 /// The values of `bind` that ask for no address of their own.
 const ANY_ADDRESS: [&str; 3] = ["", "0.0.0.0", "::"];
 
@@ -50,18 +49,23 @@ pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let roots = RootNamespaces::new(config);
     let mut defaults = BTreeMap::new();
     for (&namespace, entries) in &mut namespaces {
+        let mut stand_ins: Vec<_> = entries.extract_if(.., |(located, _)| located.object.source.is_partial).collect();
+        // Under ALLOW_ANY a hidden service is still reached, only without the mesh.
+        stand_ins.retain(|(located, spec)| scope(located, spec, mode).registry_only);
         keep_effective(entries, &mut output.findings);
-        let compile = |&(located, spec): &Entry<'_>| SidecarScope {
-            ingress: inbound::listeners(located, spec, &secrets, output),
-            ..scope(located, spec, mode)
-        };
-        let scopes: Vec<_> = entries.iter().map(compile).collect();
+        let mut scopes = vec![];
+        for &(located, spec) in entries.iter() {
+            let ingress = inbound::listeners(located, spec, &secrets, output);
+            scopes.push((located, SidecarScope { ingress, ..scope(located, spec, mode) }));
+        }
+        close_egress(&stand_ins, &mut scopes);
         if roots.contains(namespace)
-            && let Some(((located, _), scope)) = entries.last().zip(scopes.last())
+            && let Some((located, scope)) = scopes.last()
             && scope.selector.is_empty()
         {
             defaults.insert(roots.rank(namespace), (*located, scope.clone()));
         }
+        let scopes = scopes.into_iter().map(|(_, scope)| scope).collect();
         output.resources.push(Resource::Sidecars(Sidecars { namespace: Some(namespace.into()), scopes }));
         entries.retain(|(_, spec)| !spec.workload_selector.labels.is_empty());
     }
@@ -71,6 +75,29 @@ pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     if !namespaces.is_empty() {
         report_overlaps(sources, &namespaces, &mut output.findings);
     }
+}
+
+/// Hides all hosts from the workloads of Sidecars that cannot be used. The inbound listeners of valid objects stay.
+fn close_egress<'a>(stand_ins: &[Entry<'a>], scopes: &mut Vec<(&'a Located, SidecarScope)>) {
+    for (count, &(located, spec)) in stand_ins.iter().take(MAX_SIDECARS + 1).enumerate() {
+        // The default of the namespace stands for all that do not fit.
+        let selector = if count < MAX_SIDECARS { spec.workload_selector.labels.clone() } else { BTreeMap::new() };
+        let mut closed = SidecarScope {
+            origin: format!("{}, which is refused", located.describe()),
+            selector,
+            egress: vec![EgressListener::default()],
+            registry_only: true,
+            ingress: vec![],
+        };
+        match scopes.iter_mut().find(|(_, other)| other.selector == closed.selector) {
+            Some((_, other)) => {
+                closed.ingress = std::mem::take(&mut other.ingress);
+                *other = closed;
+            }
+            None => scopes.push((located, closed)),
+        }
+    }
+    scopes.sort_by_key(|(_, scope)| scope.selector.is_empty());
 }
 
 /// Returns the first of the root namespaces' defaults, and reports the other one.
@@ -89,10 +116,6 @@ fn first_default<'a>(
 /// Puts the objects of a namespace in the order in which they apply, and drops those that never can.
 fn keep_effective(entries: &mut Vec<Entry<'_>>, findings: &mut Vec<Finding>) {
     entries.sort_by_key(|(located, _)| precedence(located));
-    for (located, _) in entries.split_off(entries.len().min(MAX_OBJECTS)) {
-        let reason = format!("the namespace has {MAX_OBJECTS} Sidecars already; let one select several workloads");
-        findings.push(located.finding(Kind::FullyInvalid, "metadata.namespace", reason));
-    }
     let mut owners = Owners::new();
     entries.retain(|(located, spec)| {
         let (what, field) = match &spec.workload_selector.labels {

@@ -24,6 +24,10 @@ pub(super) fn local_specs<'a>(
 ) -> impl Iterator<Item = &'a MeshClusterSpec> {
     objects.shared().filter_map(|located| match &located.object.body {
         Body::MeshCluster(spec) if located.object.metadata.name == inputs.local_cluster.cluster.as_str() => Some(spec),
+        // A stand-in whose name cannot be read may be for this cluster.
+        Body::MeshCluster(spec) if located.object.source.is_partial && located.object.metadata.name.is_empty() => {
+            Some(spec)
+        }
         _ => None,
     })
 }

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Files, Object, ObjectError, ParsedFile};
+use super::{Body, Files, Object, ObjectError, ParsedFile};
 
 /// An object with the name and content of its file, and its position there.
 type Definition<'a> = (&'a String, &'a Arc<Object>, (&'a ParsedFile, usize));
@@ -43,6 +43,10 @@ pub fn deduplicate(files: &Files, was_in_force: impl Fn(&str, &Object) -> bool) 
     for (file, objects) in files.iter() {
         for (position, object) in objects.iter().enumerate() {
             let Object { body, metadata, .. } = &**object;
+            // Guards whose names cannot be read are different guards all the same.
+            if metadata.name.is_empty() && (object.source.is_partial || matches!(body, Body::Security(_))) {
+                continue;
+            }
             let key = (discriminant(body), body.kind(), &metadata.namespace, &metadata.name);
             by_name.entry(key).or_default().push((file, object, (objects, position)));
         }

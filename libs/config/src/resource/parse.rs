@@ -5,10 +5,12 @@
 //!                                                                └► other_kinds: passed over, or refused
 //! ```
 
+mod cluster_annotations;
 mod deserialize;
 mod document;
 mod fault;
 mod field_lines;
+mod guards;
 mod ignored;
 mod invalid_policy;
 mod invalid_promises;
@@ -23,7 +25,6 @@ mod reader;
 mod recovery;
 mod rollouts;
 mod source;
-mod spelling;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -46,7 +47,7 @@ use self::{
     yaml::SyntaxError,
 };
 pub(crate) use self::{measure::copies, own_keys::near_misses};
-use super::{Object, ObjectError, ParsedFile};
+use super::{Object, ObjectError, ParsedFile, spelling};
 
 /// The most faults of one sort that are reported for a document.
 const MAX_FAULTS: usize = 50;

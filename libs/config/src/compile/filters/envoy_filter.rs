@@ -21,7 +21,6 @@
 //! | `clusters` | the addresses of the servers that filters call |
 //! | `versions` | `match.proxy` |
 //! | `equivalents` | nothing: it names what to use in place of a refused patch |
-//! | `denial` | nothing: it keeps a refused authorizer from letting requests pass |
 
 mod access_logs;
 mod authentication;
@@ -30,7 +29,6 @@ mod clusters;
 mod compression;
 mod connections;
 mod decompression;
-pub(crate) mod denial;
 mod equivalents;
 pub(super) mod header_scripts;
 mod headers;
@@ -51,9 +49,10 @@ use std::collections::BTreeSet;
 
 use isthmus_mesh::{
     json_size::json_size,
-    model::filter::{Action, Condition, Filter, Level},
+    model::filter::{Action, Condition, Direction, Filter, Level, Property},
 };
 
+pub(super) use self::matching::ALL_DIRECTIONS;
 use self::{
     clusters::Clusters,
     node::{Node, Reading, Translated},
@@ -64,7 +63,7 @@ use crate::{
         finding::{Finding, Kind},
         inputs::located::Located,
     },
-    resource::istio::envoy_filter::EnvoyFilterSpec,
+    resource::{guard::Patch, istio::envoy_filter::EnvoyFilterSpec},
 };
 
 /// Returns the filters of an object, or the first field that cannot be translated with the reason. Fields of a
@@ -85,7 +84,7 @@ pub(crate) fn filters(
     let patches = spec.config_patches.iter().enumerate();
     let patches: Vec<_> =
         patches.map(|(index, patch)| reading.root(patch, format!("spec.configPatches[{index}]"))).collect();
-    let patches = versions::select(patches)?;
+    let patches = versions::select(patches, located.object.guard())?;
     patches.iter().try_for_each(refuse_login)?;
     let is_cluster = |patch: &&Node<'_>| patch.get("apply_to").is("CLUSTER") && patch.at("patch.operation").is("ADD");
     let clusters = Clusters(patches.iter().filter(is_cluster).cloned().collect());
@@ -98,7 +97,7 @@ pub(crate) fn filters(
         let (level, own_conditions, actions) = translate(patch, &clusters)?;
         // Envoy's clusters belong to the whole proxy, so a script of any direction can call them.
         let (directions, mut conditions) = if is_cluster(&patch) {
-            (matching::ALL_DIRECTIONS.into(), vec![])
+            (ALL_DIRECTIONS.into(), vec![])
         } else {
             matching::scope(&patch.get("match"), level)?
         };
@@ -127,6 +126,23 @@ pub(crate) fn filters(
     let notes = reading.take_notes().into_iter();
     findings.extend(notes.map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)));
     Ok(filters)
+}
+
+/// Returns the requests that a refused patch is for. What cannot be read is left out, which selects more requests.
+pub(super) fn guarded_scope(patch: &Patch) -> (Vec<Condition>, Vec<Direction>) {
+    let reading = Reading::default();
+    let written = reading.root(&patch.scope, "match".into());
+    let level = if written.get("route_configuration").is_absent() { Level::Listener } else { Level::Route };
+    let (directions, mut conditions) = matching::scope(&written, level)
+        .unwrap_or_else(|_| (matching::directions(&written).unwrap_or_else(|_| ALL_DIRECTIONS.into()), vec![]));
+    let route = reading.root(&patch.route, "route".into());
+    if !route.is_absent() {
+        // The route that the patch names only says where the new one goes.
+        conditions.retain(|condition| condition.property != Property::RouteName);
+        // A field that is not understood may be one that inverts the match.
+        conditions.extend(matching::route(&route).ok().filter(|_| route.refuse_unread().is_ok()).into_iter().flatten());
+    }
+    (conditions, directions)
 }
 
 /// Refuses `oauth2` before the patches that only serve it, such as its cluster, whose remedies would lead nowhere.

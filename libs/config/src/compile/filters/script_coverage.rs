@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::model::filter::{Direction, Filter};
 
+use super::fallbacks;
 use crate::{
     compile::{
         finding::{Finding, Kind},
         inputs::{located::Located, named::ISTIO_GATEWAY},
         shared_sources::SharedSources,
     },
-    resource::Body,
+    resource::{Body, guard::consequence},
 };
 
 /// Returns true if a namespace has a Gateway. Its pods are no workloads, and may have any labels.
@@ -75,7 +76,8 @@ pub(super) fn report_ambient_pods(
 ) -> Option<Finding> {
     let translated: BTreeSet<_> = filters.iter().filter(|it| it.is_fallback).map(|it| &it.origin).collect();
     let scripts = filters.iter().filter(|it| it.action.sources().next().is_some() && !translated.contains(&it.origin));
-    let selectors: BTreeSet<_> = scripts.map(|script| &script.labels).collect();
+    let denial = filters.iter().find(|filter| fallbacks::is_denial(filter));
+    let selectors: BTreeSet<_> = scripts.chain(denial).map(|script| &script.labels).collect();
     let mut pods = selectors.into_iter().flat_map(|labels| sources.workloads_with(located.namespace(), labels));
     let pod = pods.find(|pod| pod.is_ambient())?;
     let reason = format!(
@@ -83,5 +85,10 @@ pub(super) fn report_ambient_pods(
          namespaces; give them sidecars, or move the object to a root namespace",
         pod.id
     );
-    Some(located.finding(Kind::NotEnforced, "spec", reason))
+    Some(match denial {
+        Some(_) => {
+            located.finding(Kind::DeniesAll, "spec", format!("{reason}. At these pods, {}", consequence::REQUESTS))
+        }
+        None => located.finding(Kind::NotEnforced, "spec", reason),
+    })
 }

@@ -1,4 +1,4 @@
-//! What concerns the scripts of both kinds of object: the clusters that they call, and what stands in for them.
+//! What concerns the scripts of both kinds of object: their limits, and the clusters and the code that they name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,14 +6,18 @@ use isthmus_lua::check;
 use isthmus_mesh::model::filter::{Action, Filter, RouteSource};
 use serde_json::Value;
 
-use super::envoy_filter::header_scripts;
+use super::fallbacks;
 use crate::{
     compile::{
         finding::{Finding, Kind},
         inputs::located::Located,
         script_references::Reference,
     },
-    resource::{Body, istio::script_limits},
+    resource::{
+        Body,
+        guard::consequence,
+        istio::{script::is_guard, script_limits},
+    },
 };
 
 /// Returns the strings in the scripts that make calls. The name of a cluster that they call is among these.
@@ -38,11 +42,8 @@ fn add_strings<'a>(value: &'a Value, texts: &mut Vec<&'a str>) {
     }
 }
 
-/// Gives the scripts of an object their limits and their fallbacks. The error has the field and the reason of a refusal.
-pub(super) fn complete(located: &Located, mut filters: Vec<Filter>) -> Result<Vec<Filter>, (String, String)> {
-    if located.object.source.is_partial {
-        return Err(("spec".into(), "it is invalid and has no earlier version; correct its errors".into()));
-    }
+/// Gives the scripts of an object their limits and their fallbacks.
+pub(super) fn complete(located: &Located, mut filters: Vec<Filter>) -> Vec<Filter> {
     // The parser has reported an invalid annotation, and only an analysis compiles such an object.
     let limits = script_limits::parse(&located.object.metadata.annotations).unwrap_or_default();
     for filter in &mut filters {
@@ -50,28 +51,8 @@ pub(super) fn complete(located: &Located, mut filters: Vec<Filter>) -> Result<Ve
             script.limits = limits;
         }
     }
-    Ok(with_fallbacks(filters))
-}
-
-/// Adds the changes of headers that stand in for the scripts of an object at the proxies that do not run them.
-fn with_fallbacks(mut filters: Vec<Filter>) -> Vec<Filter> {
-    let mut fallbacks = vec![];
-    let switched: BTreeSet<_> = filters.iter().filter_map(|filter| switched_name(&filter.action)).collect();
-    for filter in &filters {
-        // A change of headers cannot be turned off for a route.
-        if let Action::Script(script) = &filter.action
-            && !switched.contains(script.name.as_str())
-            && let Some(changes) = script.source.as_deref().and_then(header_scripts::translate)
-        {
-            fallbacks.extend(changes.into_iter().map(|action| Filter { action, is_fallback: true, ..filter.clone() }));
-        }
-    }
-    filters.extend(fallbacks);
+    filters.extend(fallbacks::of(&filters));
     filters
-}
-
-fn switched_name(action: &Action) -> Option<&str> {
-    if let Action::Switch(switch) = action { Some(&switch.name) } else { None }
 }
 
 /// Returns the ports, routes and hosts that the scripts of an object name.
@@ -83,17 +64,14 @@ pub(super) fn references(located: &Located, filters: &[Filter]) -> Vec<Reference
     matching.flat_map(|filter| Reference::of_match(located, filter)).chain(hosts).collect()
 }
 
-/// Reports the first call of each object to a cluster that its proxies cannot have, and routes that name unknown code.
+/// Reports the first call of each object to a cluster that its proxies cannot have.
 /// Each object comes with the namespace of its filters, which is `None` for a root namespace, and with these filters.
-pub(super) fn report_unknown_names(objects: &[(&Located, Option<&str>, Vec<Filter>)], findings: &mut Vec<Finding>) {
+pub(super) fn report_unknown_clusters(objects: &[(&Located, Option<&str>, Vec<Filter>)], findings: &mut Vec<Finding>) {
     let mut clusters = BTreeMap::<_, BTreeSet<_>>::new();
-    let mut named_sources = BTreeSet::new();
     for (_, namespace, filters) in objects {
         for filter in filters {
-            match &filter.action {
-                Action::Cluster(own) => drop(clusters.entry(own.name.as_str()).or_default().insert(*namespace)),
-                Action::Script(own) => named_sources.extend(own.named_sources.keys().map(|key| (&own.name, key))),
-                _ => {}
+            if let Action::Cluster(own) = &filter.action {
+                clusters.entry(own.name.as_str()).or_default().insert(*namespace);
             }
         }
     }
@@ -111,15 +89,45 @@ pub(super) fn report_unknown_names(objects: &[(&Located, Option<&str>, Vec<Filte
             );
             findings.push(located.finding(Kind::NoService, "spec", reason));
         }
+    }
+}
+
+/// Reports the routes that name unknown code. If their filter is a guard, it returns their denials, each with its namespace.
+pub(super) fn check_named_sources<'a>(
+    objects: &[(&Located, Option<&'a str>, Vec<Filter>)],
+    findings: &mut Vec<Finding>,
+) -> Vec<(Option<&'a str>, Filter)> {
+    let mut named_sources = BTreeSet::new();
+    let mut guards = BTreeSet::new();
+    for (_, namespace, filters) in objects {
         for filter in filters {
-            if let Action::RouteScript(own) = &filter.action
-                && let Some(RouteSource::Named(key)) = &own.source
-                && !named_sources.contains(&(&own.name, key))
-            {
-                let reason =
-                    format!("the filter {} has no source_codes named {key}, so the route runs no script", own.name);
-                findings.push(located.finding(Kind::Unsupported, "spec", reason));
+            if let Action::Script(own) = &filter.action {
+                named_sources.extend(own.named_sources.keys().map(|key| (&own.name, key)));
+                guards.extend(filter.action.sources().any(is_guard).then_some((&own.name, *namespace)));
             }
         }
     }
+    let mut denials = vec![];
+    for (located, namespace, filters) in objects {
+        for filter in filters {
+            let Action::RouteScript(own) = &filter.action else { continue };
+            let Some(RouteSource::Named(key)) = &own.source else { continue };
+            if named_sources.contains(&(&own.name, key)) {
+                continue;
+            }
+            let cause = format!("the filter {} has no source_codes named {key}", own.name);
+            if guards.contains(&(&own.name, *namespace)) || guards.contains(&(&own.name, None)) {
+                let reason = format!("{cause}; correct the name. Until then, {}", consequence::REQUESTS);
+                findings.push(located.finding(Kind::DeniesAll, "spec", reason));
+                denials.push((*namespace, Filter { action: Action::deny_for_invalid_guard(), ..filter.clone() }));
+            } else {
+                findings.push(located.finding(
+                    Kind::Unsupported,
+                    "spec",
+                    format!("{cause}, so the route runs no script"),
+                ));
+            }
+        }
+    }
+    denials
 }

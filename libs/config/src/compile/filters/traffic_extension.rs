@@ -7,20 +7,17 @@ use isthmus_mesh::model::filter::{
     Action, Condition, Direction, Filter, Level, Placement, Property, Script, ScriptLimits,
 };
 
+use super::targets;
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        gateway_api::status::GATEWAY_LABEL,
         inputs::{local_objects::LocalObjects, located::Located},
     },
     resource::istio::{
-        policy_target::{TargetKind, TargetRef},
+        policy_target::Selection,
         traffic_extension::{SOURCE_FIELD, TrafficExtensionSpec, TrafficSelector, WorkloadMode},
-        waypoint,
     },
 };
-
-type Labels = BTreeMap<String, String>;
 
 pub(super) fn filters(
     located: &Located,
@@ -41,7 +38,9 @@ pub(super) fn filters(
         limits: ScriptLimits::default(),
     };
     let mut filters = vec![];
-    for labels in selectors(located, spec, objects, findings) {
+    let selection =
+        Selection { selector: spec.selector.clone(), target_ref: None, target_refs: spec.target_refs.clone() };
+    for labels in targets::selectors(located, &selection, objects, findings) {
         for (conditions, directions) in scopes(&spec.matches) {
             filters.push(Filter {
                 origin: located.describe(),
@@ -55,38 +54,6 @@ pub(super) fn filters(
         }
     }
     filters
-}
-
-/// Returns the labels of the proxies that the object is for. The pods of a Gateway have its name in a label.
-pub(super) fn selectors(
-    located: &Located,
-    spec: &TrafficExtensionSpec,
-    objects: &LocalObjects,
-    findings: &mut Vec<Finding>,
-) -> BTreeSet<Labels> {
-    if spec.target_refs.is_empty() {
-        return [spec.selector.match_labels.clone()].into();
-    }
-    let mut selectors = BTreeSet::new();
-    for (index, target) in spec.target_refs.iter().enumerate() {
-        match why_without_proxies(located, target, objects) {
-            Some((kind, reason)) => findings.push(located.finding(kind, format!("spec.targetRefs[{index}]"), reason)),
-            None => drop(selectors.insert([(GATEWAY_LABEL.to_owned(), target.name.clone())].into())),
-        }
-    }
-    selectors
-}
-
-fn why_without_proxies(located: &Located, target: &TargetRef, objects: &LocalObjects) -> Option<(Kind, String)> {
-    let name = format!("{}/{}", located.namespace(), target.name);
-    let gateway = objects.gateways().get(&name);
-    let is_waypoint = gateway.is_some_and(|gateway| waypoint::spec_of(&gateway.object).is_some());
-    if is_waypoint || target.known_kind() != Some(TargetKind::Gateway) {
-        let reason = "only a waypoint would run the script for this target, and none runs here; give the workloads \
-                      sidecars, and use a selector";
-        return Some((Kind::NotEnforced, reason.into()));
-    }
-    gateway.is_none().then(|| (Kind::NoGateway, format!("there is no Gateway {name}; create it or correct the name")))
 }
 
 /// Returns the conditions on ports, each with its directions. A direction is there once, so no request runs the script twice.

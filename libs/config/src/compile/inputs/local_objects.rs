@@ -203,10 +203,12 @@ impl LocalObjects {
                 self.rollouts.remove(located.namespace());
             }
         }
-        if let (Body::Security(_), Some(policies)) = (&object.body, self.policies.get_mut(&object.metadata.namespace)) {
+        if let Some(policy) = located.as_policy()
+            && let Some(policies) = self.policies.get_mut(policy.namespace())
+        {
             Arc::make_mut(policies).remove(&place);
             if policies.is_empty() {
-                self.policies.remove(&object.metadata.namespace);
+                self.policies.remove(policy.namespace());
             }
         }
         for service in hosts::services_of(object).into_iter().flatten() {
@@ -226,6 +228,7 @@ impl LocalObjects {
         let mut findings = global::check_object(&located);
         findings.extend(located.ignored_fields().chain(unsupported::check(&located)));
         findings.extend(self.accepted_losses.insert(&located).err());
+        findings.extend(located.denial());
         let services = hosts::services_of(object);
         let has_effect = hosts::is_shared(object) || services.iter().any(Result::is_ok);
         let kind = if has_effect { Kind::Invalid } else { Kind::FullyInvalid };
@@ -259,8 +262,10 @@ impl LocalObjects {
             self.named.insert(&located);
         }
         self.selectors.set(&located, true);
+        if let Some(policy) = located.as_policy() {
+            Arc::make_mut(self.policies.entry(policy.namespace().into()).or_default()).insert(place.clone(), policy);
+        }
         let index = match object.body {
-            Body::Security(_) => Some(Arc::make_mut(self.policies.entry(located.namespace().into()).or_default())),
             Body::ServiceEntry(_) => Some(self.service_entries.entry(located.qualified_name()).or_default()),
             _ => (hosts::is_shared(object) && !hosts::is_read_by_name(object)).then_some(&mut self.shared),
         };

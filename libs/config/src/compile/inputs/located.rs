@@ -6,7 +6,7 @@ use isthmus_mesh::changed_keys::is_same;
 
 use crate::{
     compile::finding::{Finding, Kind},
-    resource::Object,
+    resource::{Body, Object},
 };
 
 /// An object with the name of its file.
@@ -50,6 +50,20 @@ impl Located {
             let kind = if ignored.is_published { Kind::Unsupported } else { Kind::Invalid };
             self.finding(kind, &ignored.field, ignored.reason.clone()).advice_if(!ignored.is_published)
         })
+    }
+
+    /// Returns the object if it is a security policy, and otherwise the policy that denies in its place.
+    pub(super) fn as_policy(&self) -> Option<Self> {
+        match self.object.body {
+            Body::Security(_) => Some(self.clone()),
+            _ => self.object.denying_policy().map(|object| Self { object, ..self.clone() }),
+        }
+    }
+
+    /// Says what is denied, if the object stands in for a guard.
+    pub(super) fn denial(&self) -> Option<Finding> {
+        let denial = self.object.denial()?;
+        Some(self.finding(Kind::DeniesAll, "spec", format!("{} has no usable version, so {denial}", self.describe())))
     }
 
     /// Returns kind, namespace and name for messages.

@@ -1,7 +1,7 @@
 //! Keeps the objects beyond the limits of their namespace from the compiler.
 //!
 //! Each kind in each namespace has a limit of its own, so no object displaces one of another namespace. Older objects come
-//! first. A security policy that does not fit denies what it selects, and any other object has no effect.
+//! first. A guard that does not fit is replaced by its stand-in, and any other object has no effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,8 +12,11 @@ use isthmus_mesh::changed_keys::changed_positions;
 
 use crate::{
     compile::finding::{Finding, Kind},
-    resource::{Body, Files, Object, ParsedFile, Source, cost::Cost, istio::security::SecuritySpec},
+    resource::{Files, Object, ParsedFile, cost::Cost},
 };
+
+/// The most Sidecars of one namespace. Proxies get them in one message.
+pub(crate) const MAX_SIDECARS: usize = 500;
 
 /// The file of an object, and its position there.
 type Place = (Arc<str>, usize);
@@ -41,7 +44,7 @@ struct Group {
 #[derive(Clone, Debug)]
 struct Refusal {
     reason: String,
-    /// What stands in for a security policy.
+    /// What stands in for a guard.
     denial: Option<Arc<Object>>,
 }
 
@@ -92,22 +95,24 @@ impl NamespaceLimits {
             self.groups.remove(key);
             return;
         }
-        let is_above_limit = group.total.excess_over(limit).is_some();
+        let max_count = if *kind == "Sidecar" { MAX_SIDECARS } else { usize::MAX };
+        let is_above_limit = group.total.excess_over(limit).is_some() || group.objects.len() > max_count;
         if !std::mem::replace(&mut group.has_refusals, is_above_limit) && !is_above_limit {
             return;
         }
         let mut objects: Vec<_> = group.objects.iter().collect();
         objects.sort_by_key(|&(_, object)| (object.metadata.created_ms, &object.metadata.name));
         let mut total = Cost::default();
-        for (place, object) in objects {
-            let is_changed = match (total + object.source.cost).excess_over(limit) {
+        for (count, (place, object)) in objects.into_iter().enumerate() {
+            let too_many = (count >= max_count).then(|| format!("{max_count}; let one select several workloads"));
+            let is_changed = match too_many.or_else(|| (total + object.source.cost).excess_over(limit)) {
                 Some(excess) => {
                     let reason =
                         format!("with it, the objects of the kind {kind} in {namespace} would exceed {excess}");
                     // A denial that exists stays the same allocation, so that nothing is compiled again for it.
                     let known = self.refused.remove(place);
                     let is_new = known.is_none();
-                    let denial = known.map_or_else(|| denial(object), |known| known.denial);
+                    let denial = known.map_or_else(|| object.stand_in().map(Arc::new), |known| known.denial);
                     self.refused.insert(place.clone(), Refusal { reason, denial });
                     is_new
                 }
@@ -166,10 +171,4 @@ impl NamespaceLimits {
 
 fn group_of(object: &Object) -> (String, &'static str) {
     (object.metadata.namespace.clone(), object.body.kind())
-}
-
-fn denial(object: &Object) -> Option<Arc<Object>> {
-    let Body::Security(spec) = &object.body else { return None };
-    let body = Body::Security(SecuritySpec::Invalid(spec.kind(), spec.selection().into()));
-    Some(Arc::new(Object { line: object.line, metadata: object.metadata.clone(), body, source: Source::default() }))
 }

@@ -132,6 +132,10 @@ impl Compiler<'_> {
         } else if !std::mem::replace(&mut self.denies_whole_scope, true) {
             self.distribute(&[Target::default()], &denial, |security| &mut security.authorization);
         }
+        // The guard in whose place this policy denies has a finding of its own.
+        if fits && located.object.guard().is_some() {
+            return;
+        }
         let workloads = match self.scope {
             _ if fits && !targets.contains(&Target::default()) => "that it selects",
             Some(_) => "of its namespace",

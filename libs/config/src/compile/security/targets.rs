@@ -62,7 +62,16 @@ impl Resolved {
             _ => Selection::default(),
         };
         let (mut targets, mut findings) = (vec![], vec![]);
+        let is_for_filter = located.object.guard().is_some_and(|guard| guard.connections.is_none());
         for (field, reference) in selection.targets() {
+            if *reference == TargetRef::unreadable() {
+                targets.extend(lookup.all_targets(located.namespace()));
+                continue;
+            }
+            // The proxies of a Gateway get the filter or its denial, and a waypoint takes this policy by itself.
+            if is_for_filter && reference.known_kind() == Some(TargetKind::Gateway) {
+                continue;
+            }
             match lookup.find(reference, located.namespace(), is_root) {
                 Ok(found) if reference.kind == "Gateway" && found == [shared_ingress()] => {
                     let reason = "without Kubernetes one ingress serves all Gateways, so the policy is for all of them";
@@ -123,6 +132,15 @@ impl Lookup<'_> {
             }
             None => Ok(vec![]),
         }
+    }
+
+    /// Returns the workloads of a namespace, and the proxies of its Gateways.
+    fn all_targets(&self, namespace: &str) -> Vec<Target> {
+        let gateways = self.objects.gateways().range(format!("{namespace}/")..).map(|(_, gateway)| gateway);
+        let own = gateways.take_while(|gateway| gateway.namespace() == namespace);
+        // On Kubernetes these proxies are among the workloads.
+        let mut of_files = own.filter(|one| !one.is_from_api_server() && waypoint::spec_of(&one.object).is_none());
+        std::iter::once(Target::default()).chain(of_files.find_map(|gateway| self.proxies_of(gateway))).collect()
     }
 
     /// Returns `None` if the object is not bound to a waypoint.

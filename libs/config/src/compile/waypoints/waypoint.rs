@@ -14,7 +14,7 @@ use crate::{
         Body,
         gateway_api::{Spec, gateway::FromNamespaces},
         istio::{
-            policy_target::TargetKind,
+            policy_target::{TargetKind, TargetRef},
             waypoint::{ACCOUNT_ANNOTATION, CLASS, FOR_LABEL, NONE, PROTOCOL, spec_of},
         },
     },
@@ -46,7 +46,9 @@ impl Waypoint {
     /// Returns true if the objects of a namespace with these labels may use it.
     pub(super) fn admits(&self, namespace: &str, labels: Option<&BTreeMap<String, String>>) -> bool {
         let mut listeners = spec_of(&self.located.object).into_iter().flat_map(|spec| &spec.listeners);
-        let allowed = listeners.find(|one| one.protocol == PROTOCOL).map(|one| &one.allowed_routes.namespaces);
+        // A misspelt protocol must not free the workloads of other namespaces from its policies.
+        let listener = listeners.clone().find(|one| one.protocol == PROTOCOL).or_else(|| listeners.next());
+        let allowed = listener.map(|one| &one.allowed_routes.namespaces);
         match allowed.and_then(|allowed| allowed.from).unwrap_or(FromNamespaces::Same) {
             FromNamespaces::All => true,
             FromNamespaces::None => false,
@@ -128,7 +130,8 @@ pub(super) fn read_all(
             let reason = format!("{purpose:?} is none of service, workload, all and none, so nothing is bound to it");
             findings.push(located.finding(Kind::Invalid, format!("metadata.labels[{FOR_LABEL}]"), reason));
         }
-        let own = attached.to(located.namespace(), &Subject::Gateway(metadata.name.clone()));
+        let mut own = attached.to(located.namespace(), &Subject::Gateway(metadata.name.clone()));
+        own.extend(attached.to(located.namespace(), &Subject::Gateway(TargetRef::unreadable().name)));
         let waypoint = Waypoint {
             located: located.clone(),
             service_account: service_account(located, findings),

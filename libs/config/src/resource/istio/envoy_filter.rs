@@ -32,15 +32,6 @@ pub struct Selector {
     pub labels: BTreeMap<String, String>,
 }
 
-/// Returns true for the name or the type of a filter that decides who may pass.
-pub(crate) fn is_authorizer(name: &str) -> bool {
-    let kind = name.rsplit('.').next().unwrap_or(name);
-    name.contains("ext_authz")
-        || kind.starts_with("ExtAuthz")
-        || matches!(kind, "JwtAuthentication" | "OAuth2")
-        || [".jwt_authn", ".oauth2"].iter().any(|end| name.ends_with(end))
-}
-
 impl EnvoyFilterSpec {
     pub(crate) fn validation_errors(&self) -> Vec<(String, String)> {
         let count = self.config_patches.len();

@@ -43,6 +43,11 @@ pub enum TargetKind {
 }
 
 impl TargetRef {
+    /// Returns what stands for targets that cannot be read: all workloads, Gateways and waypoints of the namespace.
+    pub(crate) fn unreadable() -> Self {
+        Self { group: GATEWAY_API.into(), kind: "Gateway".into(), ..Self::default() }
+    }
+
     /// `None`: policies cannot be attached to this group and kind.
     #[must_use]
     pub fn known_kind(&self) -> Option<TargetKind> {

@@ -3,22 +3,32 @@
 use isthmus_lua::check;
 use serde_json::Value;
 
+use crate::resource::spelling::resembles;
+
 /// The fields with code in Envoy's Lua filter and in its settings for routes.
 const SOURCE_FIELDS: [&str; 4] = ["inlineCode", "inline_code", "inlineString", "inline_string"];
+const CALLBACK: &str = "envoy_on_request";
 
-/// The end of the fault of a script that may answer or change requests.
-pub(crate) const GUARD_CONSEQUENCE: &str =
-    ". Unless an earlier version is in force, the requests that it guards get 403";
-
-/// Returns what keeps a script from running, with its line.
+/// Returns what keeps a script from running.
 pub(super) fn fault(source: &str) -> Option<String> {
-    let fault = check::syntax(source).err().or_else(|| check::unavailable(source))?;
-    Some(format!("{fault}{}", if is_guard(source) { GUARD_CONSEQUENCE } else { "" }))
+    match check::syntax(source).err().or_else(|| check::unavailable(source)) {
+        Some(fault) => Some(fault.to_string()),
+        None => misspelt_callback(source).map(|name| format!("{name} is never called; did you mean {CALLBACK}?")),
+    }
 }
 
 /// Returns true if a text is a script that may answer or change requests. The field may be misspelt, so its name does not count.
 pub(crate) fn is_guard(text: &str) -> bool {
-    check::may_guard(text)
+    check::may_guard(text) || misspelt_callback(text).is_some()
+}
+
+/// Returns the name whose misspelling keeps a guard from ever being called.
+fn misspelt_callback(source: &str) -> Option<&str> {
+    let mut words = source.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    if !source.contains("function") || words.clone().any(|word| word == CALLBACK) {
+        return None;
+    }
+    words.find(|word| resembles(word, CALLBACK)).filter(|name| check::may_guard(&source.replace(name, CALLBACK)))
 }
 
 /// Returns true for a field whose script the control plane does not read, and which may therefore be a guard.
@@ -29,22 +39,6 @@ pub(crate) fn is_unread_source(field: &str) -> bool {
 /// Returns true for a field of the Lua filter that holds `DataSource`s.
 pub(crate) fn holds_sources(field: &str) -> bool {
     matches!(field.replace('_', "").to_ascii_lowercase().as_str(), "defaultsourcecode" | "sourcecode" | "sourcecodes")
-}
-
-fn has_unread_source(value: &Value) -> bool {
-    value.as_object().into_iter().flatten().any(|(name, field)| is_unread_source(name) || has_unread_source(field))
-}
-
-/// Returns true if a patch has a script that may be a guard.
-pub(crate) fn has_guard(value: &Value) -> bool {
-    match value {
-        Value::String(text) => is_guard(text),
-        Value::Array(items) => items.iter().any(has_guard),
-        Value::Object(fields) => {
-            fields.iter().any(|(name, field)| has_guard(field) || (holds_sources(name) && has_unread_source(field)))
-        }
-        _ => false,
-    }
 }
 
 /// Adds the path and the fault of each faulty script in a patch. `path` is that of `value`.

@@ -13,9 +13,11 @@ use super::{
 pub const GROUP: &str = "extensions.istio.io";
 /// The path of its script.
 pub(crate) const SOURCE_FIELD: &str = "spec.lua.inlineCode";
-/// What happens without a Wasm module, and the nearest alternative.
-pub(crate) const WITHOUT_WASM: &str = "requests pass without the extension; write it in Lua as a TrafficExtension, or \
-                                       run it as the server of a CUSTOM AuthorizationPolicy";
+/// What happens without a Wasm module, and the remedies.
+pub(crate) const WITHOUT_WASM: &str = "requests pass without the extension only if it fails open or has the phase \
+    STATS; set failStrategy: FAIL_OPEN, or replace it with a Lua script or the server of a CUSTOM AuthorizationPolicy";
+/// The older kind for a module. Its stand-in is a TrafficExtension that has this name in place of the module.
+pub const WASM_PLUGIN: &str = "WasmPlugin";
 
 /// `spec` of a TrafficExtension.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -80,6 +82,10 @@ pub struct PortSelector {
 }
 
 impl TrafficExtensionSpec {
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.wasm.as_ref().is_some_and(|wasm| wasm == WASM_PLUGIN) { WASM_PLUGIN } else { "TrafficExtension" }
+    }
+
     pub(crate) fn validation_errors(&self, namespace: &str) -> Vec<(String, String)> {
         let selection =
             Selection { selector: self.selector.clone(), target_ref: None, target_refs: self.target_refs.clone() };

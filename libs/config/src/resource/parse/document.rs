@@ -4,7 +4,7 @@ use super::{
     MAX_FAULTS,
     fault::Fault,
     field_lines::FieldLines,
-    ignored, kinds, measure,
+    guards, ignored, kinds, measure,
     node::Node,
     other_kinds,
     pods::{self, PodTemplate},
@@ -118,18 +118,17 @@ impl Document {
         let is_nameless = kind == "IstioOperator" && self.name.is_empty();
         let metadata = if is_nameless { Metadata::default() } else { reader.field("metadata")? };
         let metadata = Metadata { namespace: self.namespace.clone(), ..metadata };
-        Some(Object {
-            line,
-            metadata,
-            body: body?,
-            source: Source { lines: FieldLines::new(root, line), ignored, cost, size: self.size, is_partial: false },
-        })
+        let lines = FieldLines::new(root, line);
+        let guard = guards::of_tree(&kind, root);
+        let source = Source { lines, ignored, cost, size: self.size, is_partial: false, guard };
+        Some(Object { line, metadata, body: body?, source })
     }
 
     /// Adds the faults in combinations of fields.
     pub(super) fn validated(mut self, file: &str) -> Self {
         let Some(object) = &self.object else { return self };
-        let found = kinds::validation_errors(object).into_iter().filter(|(field, _)| self.is_intact(field));
+        let found = kinds::validation_errors(object).into_iter().chain(guards::namespace_error(object));
+        let found = found.filter(|(field, _)| self.is_intact(field));
         let error = |(field, reason): (String, _)| ObjectError {
             file: file.into(),
             line: object.line_of(&field),

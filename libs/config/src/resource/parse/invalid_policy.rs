@@ -1,4 +1,4 @@
-//! Reads kind, name and selection of an invalid security policy, also from a text that is not YAML.
+//! Reads the name and the selection of an invalid guard, also from a text that is not YAML.
 //!
 //! What cannot be read of a selection is left out. That selects more workloads, never fewer.
 
@@ -6,57 +6,49 @@ use std::collections::BTreeMap;
 
 use super::{
     node::{Node, Value},
-    source::Source,
     spelling::nearest,
     text::DocumentText,
     yaml,
 };
 use crate::resource::{
-    Body, Metadata, Object,
-    istio::{
-        policy_target::{Selection, TARGET_KINDS, TargetRef, WorkloadSelector, is_plain_label},
-        security::{KINDS, SecuritySpec},
-    },
+    Metadata,
+    istio::policy_target::{Selection, TARGET_KINDS, TargetRef, WorkloadSelector, is_plain_label},
 };
 
-/// Reads an object that has faults. `None`: it is no security policy.
-pub(super) fn from_tree(line: u64, root: &Node<'_>, default_namespace: &str) -> Option<Object> {
-    let kind = nearest(field(root, "kind")?.text()?, KINDS)?;
-    Some(of_kind(kind, line, root, default_namespace))
-}
-
-fn of_kind(kind: &'static str, line: u64, root: &Node<'_>, default_namespace: &str) -> Object {
+pub(super) fn metadata(root: &Node<'_>, default_namespace: &str) -> Metadata {
     let of_metadata = |name| field(field(root, "metadata")?, name);
-    let text = |name| of_metadata(name).or_else(|| root.get(name))?.text().filter(|text| !text.is_empty());
-    let metadata = Metadata {
+    let text = |name| first_text(of_metadata(name).or_else(|| root.get(name))?).filter(|text| !text.is_empty());
+    Metadata {
         name: text("name").unwrap_or_default().into(),
         namespace: text("namespace").unwrap_or(default_namespace).trim().to_ascii_lowercase(),
+        labels: of_metadata("labels").map(texts).unwrap_or_default(),
         annotations: of_metadata("annotations").map(texts).unwrap_or_default(),
-        ..Metadata::default()
-    };
-    let selection = selection(field(root, "spec").unwrap_or(root));
-    let body = Body::Security(SecuritySpec::Invalid(kind, selection.into()));
-    Object { line, metadata, body, source: Source::default() }
+        created_ms: None,
+    }
 }
 
-/// Reads a document with a syntax error: the blocks that are YAML by themselves, and otherwise single words.
-/// `None`: it has none of these kinds.
-pub(super) fn from_text(
-    DocumentText { line, text }: DocumentText<'_>,
-    kinds: &[&'static str],
-    default_namespace: &str,
-) -> Option<Object> {
-    let scalar = |key: &'static str, text: &str| Node {
-        key: key.into(),
-        ..Node::new(line, Value::Scalar { text: text.to_owned().into(), is_quoted: true })
+/// Returns a value, also if it was written as a list.
+pub(super) fn first_text<'a>(node: &'a Node<'a>) -> Option<&'a str> {
+    node.text().or_else(|| first_text(node.children().first()?))
+}
+
+/// Returns the fields that say what a document with a syntax error is and selects: the blocks that are YAML by
+/// themselves, and otherwise single words.
+pub(super) fn head_of_text(DocumentText { line, text }: DocumentText<'_>) -> Node<'_> {
+    let word = |key: &'static str| {
+        // A document may embed others, and its own fields are not indented.
+        let own_line = text.lines().find(|line| line.starts_with(key) && words_after(key, line).next().is_some());
+        // On a single line, the kind of a list or of a target may come before that of the object.
+        let mut words = words_after(key, own_line.unwrap_or(text));
+        let text =
+            words.find(|word| key != "kind" || own_line.is_some() || !["List", "Service"].contains(word))?.into();
+        Some(Node { key: key.into(), ..Node::new(line, Value::Scalar { text, is_quoted: true }) })
     };
-    let kind_line = text.lines().find(|line| line.starts_with("kind"));
-    let kind = words_after("kind", kind_line.unwrap_or(text)).find_map(|word| nearest(word, kinds.iter().copied()))?;
-    let mut fields = vec![];
-    fields.extend(["name", "namespace"].iter().filter_map(|key| Some(scalar(key, words_after(key, text).next()?))));
+    // A block comes before the word of the same key, and so is found first.
     let blocks = ["metadata", "selector", "workloadSelector", "targetRef", "targetRefs"];
-    fields.extend(blocks.iter().filter_map(|key| block(key, text)));
-    Some(of_kind(kind, line, &Node::new(line, Value::Mapping(fields)), default_namespace))
+    let mut fields: Vec<_> = blocks.iter().filter_map(|key| block(key, text)).collect();
+    fields.extend(["apiVersion", "kind", "name", "namespace", "targetRef", "targetRefs"].into_iter().filter_map(word));
+    Node::new(line, Value::Mapping(fields))
 }
 
 /// Returns the field with this name, also if it is misspelt.
@@ -68,17 +60,20 @@ pub(super) fn texts(mapping: &Node<'_>) -> BTreeMap<String, String> {
     mapping.children().iter().filter_map(|field| Some((field.key.to_string(), field.text()?.to_owned()))).collect()
 }
 
-fn selection(spec: &Node<'_>) -> Selection {
-    let selector = field(spec, "selector").or_else(|| spec.get("workloadSelector"));
-    let labels = selector.map(|node| field(node, "matchLabels").or_else(|| node.get("labels")).unwrap_or(node));
+pub(super) fn selection(spec: &Node<'_>) -> Selection {
+    let selector = field(spec, "selector").or_else(|| field(spec, "workloadSelector"));
+    let labels = selector.map(|node| field(node, "matchLabels").or_else(|| field(node, "labels")).unwrap_or(node));
     let mut match_labels = labels.map(texts).unwrap_or_default();
     match_labels.retain(|name, value| is_plain_label(name, value));
-    let written = ["targetRef", "targetRefs"].into_iter().filter_map(|name| spec.get(name));
+    let plural = field(spec, "targetRefs").filter(|found| found.key != "targetRef");
+    let written = spec.get("targetRef").into_iter().chain(plural);
     let targets = written.flat_map(|node| match &node.value {
         Value::List(items) => items.as_slice(),
         _ => std::slice::from_ref(node),
     });
-    let Some(target_refs) = targets.map(target).collect() else { return Selection::default() };
+    let Some(target_refs) = targets.map(target).collect() else {
+        return Selection { target_refs: vec![TargetRef::unreadable()], ..Selection::default() };
+    };
     Selection { selector: WorkloadSelector { match_labels }, target_ref: None, target_refs }
 }
 

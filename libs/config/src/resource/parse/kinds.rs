@@ -6,7 +6,7 @@ use isthmus_mesh::{
     telemetry::mesh_config::OperatorSpec,
 };
 
-use super::{reader::Reader, rollouts};
+use super::{cluster_annotations, reader::Reader, rollouts};
 use crate::resource::{
     Body, Object,
     gateway_api::{GROUP as GATEWAY_API, Spec, route::RouteKind},
@@ -37,7 +37,7 @@ const KINDS: &[(&str, &str, ReadBody)] = &[
     ("networking.k8s.io", "Ingress", |reader| reader.optional_spec().map(Body::Ingress)),
     ("extensions", "Ingress", |reader| reader.optional_spec().map(Body::Ingress)),
     ("networking.k8s.io", "IngressClass", |reader| reader.optional_spec().map(Body::IngressClass)),
-    ("multicluster.x-k8s.io", "ServiceExport", |reader| reader.optional_spec().map(Body::ServiceExport)),
+    ("multicluster.x-k8s.io", "ServiceExport", |reader| cluster_annotations::export(reader).map(Body::ServiceExport)),
     (NETWORKING, "VirtualService", |reader| reader.spec().map(Body::VirtualService)),
     (NETWORKING, "DestinationRule", |reader| reader.spec().map(Body::DestinationRule)),
     (NETWORKING, "Gateway", |reader| reader.spec().map(Body::Gateway)),
@@ -47,7 +47,7 @@ const KINDS: &[(&str, &str, ReadBody)] = &[
     (NETWORKING, "EnvoyFilter", |reader| reader.spec().map(Body::EnvoyFilter)),
     (EXTENSIONS, "TrafficExtension", |reader| reader.spec().map(Body::TrafficExtension)),
     (SECURITY, security::AUTHORIZATION, |reader| {
-        reader.optional_spec().map(SecuritySpec::Authorization).map(Body::Security)
+        cluster_annotations::policy(reader).map(Box::new).map(SecuritySpec::Authorization).map(Body::Security)
     }),
     (SECURITY, security::PEER, |reader| reader.optional_spec().map(SecuritySpec::Peer).map(Body::Security)),
     (SECURITY, security::REQUEST, |reader| reader.optional_spec().map(SecuritySpec::Request).map(Body::Security)),

@@ -2,7 +2,7 @@
 //! refused, so that nobody relies on a policy that is not enforced. So are misspelt ones.
 
 use super::spelling::{nearest, shorten};
-use crate::resource::istio::traffic_extension::WITHOUT_WASM;
+use crate::resource::istio::traffic_extension::{GROUP as EXTENSIONS, WITHOUT_WASM};
 
 /// Returns why an object of a kind that is not among `supported` (groups and kinds) cannot be passed over.
 pub(super) fn refusal(group: &str, kind: &str, supported: &[(&str, &str)]) -> Option<String> {
@@ -14,7 +14,7 @@ pub(super) fn refusal(group: &str, kind: &str, supported: &[(&str, &str)]) -> Op
         let wanted = if known.is_empty() { "be v1".into() } else { format!("begin with {known}/") };
         return Some(format!("{kind} is not a kind of this API group; its apiVersion must {wanted}"));
     }
-    if let Some(consequence) = consequence(kind).filter(|_| is_near("networking.istio.io")) {
+    if let Some(consequence) = consequence(kind).filter(|_| is_near("networking.istio.io") || is_near(EXTENSIONS)) {
         return Some(format!("{kind} is not supported: {consequence}"));
     }
     let of_group = supported.iter().filter(|(known, _)| *known == group).map(|(_, name)| *name);

@@ -1,10 +1,12 @@
-//! Finds the security policies, guarding filters and failover constraints of a file that is refused, so that a fault or a
-//! limit never opens what they protect.
+//! Finds the guards and the failover constraints of a file that is refused, so that a fault or a limit never opens what they
+//! protect.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 use super::{
-    DEFAULT_NAMESPACE, Document, invalid_policy, invalid_promises, items,
+    DEFAULT_NAMESPACE, Document, Source,
+    guards::{self, Fields},
+    invalid_policy, invalid_promises, items,
     measure::{self, FileBudget},
     node::Node,
     spelling::shorten,
@@ -14,24 +16,22 @@ use crate::resource::{
     Body, Metadata, Object,
     cost::{Cost, MAX_FILE_BYTES},
     duplicates::identity,
+    guard::Requests,
     istio::{
-        envoy_filter::{EnvoyFilterSpec, Selector, is_authorizer},
-        script,
+        policy_target::{Selection, TargetRef},
         security::{KINDS, SecuritySpec},
-        traffic_extension::TrafficExtensionSpec,
     },
 };
 
-/// A longer document is only searched for the names of policies. Its tree could take forty times its length.
+/// A longer document is only searched for words. Its tree could take forty times its length.
 const MAX_PARSED_BYTES: usize = 2 * MAX_FILE_BYTES;
-/// The most bytes of the name of a policy beyond the limit of its file, and of its selection.
+/// The most bytes of the name of a guard beyond the limit of its file, and of its selection.
 const MAX_KEPT_BYTES: usize = 512;
 
-/// Returns the security policies of a file that is refused: the valid ones as they are written, and each other one as
-/// [`SecuritySpec::Invalid`]. Policies beyond the limit of a file count as invalid. `text` may be that of an
-/// [`Undecodable`](super::Undecodable) file. FailoverPolicies with promises are returned too, the invalid ones with
-/// nothing but these. So are the objects with an authorizer or a script that may be a guard, of which the invalid ones
-/// are marked as partial.
+/// Returns the guards of a file that is refused: the valid ones as they are written, and a stand-in for each other one.
+/// That of a security policy is [`SecuritySpec::Invalid`], and the others are marked as partial. Guards beyond the limit of
+/// a file count as invalid. `text` may be that of an [`Undecodable`](super::Undecodable) file. FailoverPolicies with
+/// promises are returned too, the invalid ones with nothing but these.
 #[must_use]
 pub fn recover_policies(text: &str) -> Vec<Object> {
     // A file that is too large gets no more than the largest valid one.
@@ -42,10 +42,9 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
             Some(Ok(root)) => items(document.line, &root).into_iter().for_each(|(line, item)| recovery.add(line, item)),
             Some(Err(_)) | None => {
                 for item in text::split_items(document) {
-                    let invalid =
-                        invalid_policy::from_text(item, &KINDS, DEFAULT_NAMESPACE).or_else(|| guard_from_text(item));
-                    let Some(invalid) = invalid.or_else(|| invalid_promises::from_text(item)) else { continue };
-                    recovery.add_reduced(invalid);
+                    let head = invalid_policy::head_of_text(item);
+                    let guard = stand_in(item.line, &head, Fields::Text(item.text), Detail::Reduced);
+                    recovery.add_reduced(guard.or_else(|| invalid_promises::from_text(item)));
                 }
             }
         }
@@ -53,18 +52,16 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
     recovery.policies
 }
 
-/// Returns the documents of a text that may be such policies, at their lines. Only they matter of a file that is too
-/// large.
+/// Returns the documents of a text that may be such guards, at their lines. Only they matter of a file that is too large.
 #[must_use]
 pub fn policy_documents(text: &str) -> String {
+    let names = guards::KINDS.iter().map(|(kind, ..)| *kind);
+    // The other words find a guard whose kind is misspelt.
+    let words = names.chain(["FailoverPolicy", "security.istio.io", "extensions.istio.io", "configPatches"]);
     let mut kept = String::new();
     let mut lines = 0;
     for document in text::split(text) {
-        if ["security.istio.io", "Authoriz", "Authentic", "FailoverPolicy", "envoy_on_request", ".Lua", "inlineCode"]
-            .iter()
-            .any(|word| document.text.contains(word))
-            || mentions_authorizer(document.text)
-        {
+        if words.clone().any(|word| document.text.contains(word)) {
             let start = kept.len();
             let skipped = document.line.saturating_sub(lines + 2);
             kept.extend((0..skipped).map(|_| '\n'));
@@ -77,119 +74,89 @@ pub fn policy_documents(text: &str) -> String {
 
 struct Recovery {
     budget: FileBudget,
-    /// The identities of the reduced policies. Aliases can repeat one policy a million times.
+    /// The identities of the reduced stand-ins. Aliases can repeat one guard a million times.
     reduced: HashSet<String>,
     policies: Vec<Object>,
 }
 
+/// How much of its text a stand-in keeps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Full,
+    /// As little as a denial needs, because its size is not counted.
+    Reduced,
+}
+
 impl Recovery {
     fn add(&mut self, line: u64, item: &Node<'_>) {
-        if matches!(item.text_at(&["kind"]), Some("EnvoyFilter" | "TrafficExtension")) {
-            return self.add_guard(line, item);
-        }
-        let invalid = invalid_policy::from_tree(line, item, DEFAULT_NAMESPACE);
-        let Some(invalid) = invalid.or_else(|| invalid_promises::from_tree(line, item)) else { return };
+        let read = |detail| {
+            stand_in(line, item, Fields::Tree(item), detail).or_else(|| invalid_promises::from_tree(line, item))
+        };
+        let Some(invalid) = read(Detail::Full) else { return };
         let size = measure::size(item);
         if self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some() {
-            return self.add_reduced(invalid);
+            return self.add_reduced(read(Detail::Reduced));
         }
         if item.has_replaced_character() {
             return self.policies.push(invalid);
         }
-        let Some(read) = Document::read("", line, item, DEFAULT_NAMESPACE).validated("").into_result() else { return };
-        let object = read.unwrap_or(invalid);
-        self.policies.extend(matches!(object.body, Body::Security(_) | Body::FailoverPolicy(_)).then_some(object));
+        // There is no result for an object of another product.
+        let result = Document::read("", line, item, DEFAULT_NAMESPACE).validated("").into_result();
+        self.policies.extend(result.map(|valid| valid.unwrap_or(invalid)));
     }
 
-    fn add_guard(&mut self, line: u64, item: &Node<'_>) {
-        let size = measure::size(item);
-        let is_envoy_filter = item.text_at(&["kind"]) == Some("EnvoyFilter");
-        if !item.get("spec").is_some_and(|spec| has_guard(spec) || (is_envoy_filter && has_authorizer(spec)))
-            || self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some()
-        {
-            return;
-        }
-        let document = Document::read("", line, item, DEFAULT_NAMESPACE).validated("");
-        let Some(mut object) = document.object else { return };
-        object.source.is_partial = !document.errors.is_empty() || item.has_replaced_character();
-        self.policies.push(object);
-    }
-
-    /// Adds an invalid policy whose size is not counted, with as little of its text as a denial needs.
-    fn add_reduced(&mut self, mut policy: Object) {
-        let Metadata { name, namespace, annotations, .. } = &mut policy.metadata;
-        for text in [name, namespace].into_iter().filter(|text| text.len() > MAX_KEPT_BYTES) {
-            *text = shorten(text).to_owned();
-        }
-        annotations.retain(|name, value| name.ends_with("/dry-run") && name.len() + value.len() < MAX_KEPT_BYTES);
-        if let Body::Security(SecuritySpec::Invalid(_, selection)) = &mut policy.body {
-            let labels = selection.selector.match_labels.iter().map(|(name, value)| name.len() + value.len());
-            let targets = selection.target_refs.iter().map(|target| target.kind.len() + target.name.len());
-            // Without its selection, the policy is for its whole namespace.
-            if labels.chain(targets).sum::<usize>() > MAX_KEPT_BYTES {
-                **selection = Default::default();
-            }
-        }
-        // Policies whose names cannot be read are different policies all the same.
-        let is_nameless = policy.metadata.name.is_empty() && !self.budget.is_exceeded();
-        if is_nameless || self.reduced.insert(identity(&policy)) {
-            self.policies.push(with_body_of_guard(policy));
+    fn add_reduced(&mut self, stand_in: Option<Object>) {
+        let Some(stand_in) = stand_in else { return };
+        // Guards whose names cannot be read are different guards all the same.
+        let is_nameless = stand_in.metadata.name.is_empty() && !self.budget.is_exceeded();
+        if is_nameless || self.reduced.insert(identity(&stand_in)) {
+            self.policies.push(stand_in);
         }
     }
 }
 
-/// Reads a document with a syntax error like a security policy, if it may have a guard.
-fn guard_from_text(document: text::DocumentText<'_>) -> Option<Object> {
-    let object = invalid_policy::from_text(document, &["EnvoyFilter", "TrafficExtension"], DEFAULT_NAMESPACE)?;
-    let content: String =
-        document.text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with('#')).collect();
-    let words = content.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    let has_unread_source = words.skip_while(|word| !script::holds_sources(word)).any(script::is_unread_source);
-    (has_unread_source || script::is_guard(&content) || mentions_authorizer(&content)).then_some(object)
-}
-
-/// Returns true if a text may be an EnvoyFilter with an authorizer.
-fn mentions_authorizer(text: &str) -> bool {
-    let mut names = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '.'));
-    text.contains("EnvoyFilter") && names.any(is_authorizer)
-}
-
-/// Turns a result of [`guard_from_text`] into a partial object of its kind. Other objects stay as they are.
-fn with_body_of_guard(mut object: Object) -> Object {
-    object.body = match &object.body {
-        Body::Security(SecuritySpec::Invalid("EnvoyFilter", selection)) => {
-            let workload_selector = Selector { labels: selection.selector.match_labels.clone() };
-            Body::EnvoyFilter(EnvoyFilterSpec { workload_selector, ..EnvoyFilterSpec::default() }.into())
-        }
-        Body::Security(SecuritySpec::Invalid("TrafficExtension", selection)) => {
-            Body::TrafficExtension(Box::new(TrafficExtensionSpec {
-                selector: selection.selector.clone(),
-                target_refs: selection.target_refs.clone(),
-                ..TrafficExtensionSpec::default()
-            }))
-        }
-        _ => return object,
-    };
-    object.source.is_partial = true;
-    object
-}
-
-fn has_guard(node: &Node<'_>) -> bool {
-    node.text().is_some_and(script::is_guard)
-        || (script::holds_sources(&node.key) && has_unread_source(node))
-        || node.children().iter().any(has_guard)
-}
-
-fn has_authorizer(node: &Node<'_>) -> bool {
-    // A `match` only says beside which filter another one goes, and a text with spaces is a script.
-    if matches!(&*node.key, "match" | "workloadSelector") {
-        return false;
+/// Returns what stands in for a document if that is invalid. `head` has its kind, its metadata and its selection.
+fn stand_in(line: u64, head: &Node<'_>, fields: Fields<'_>, detail: Detail) -> Option<Object> {
+    let kind = guards::kind_of(head, fields)?;
+    let mut metadata = invalid_policy::metadata(head, DEFAULT_NAMESPACE);
+    let mut selection = invalid_policy::selection(invalid_policy::field(head, "spec").unwrap_or(head));
+    if detail == Detail::Reduced {
+        reduce_metadata(&mut metadata);
+        reduce_selection(&mut selection);
     }
-    is_authorizer(&node.key)
-        || node.text().is_some_and(|text| !text.contains(' ') && is_authorizer(text))
-        || node.children().iter().any(has_authorizer)
+    if KINDS.contains(&kind) {
+        let body = Body::Security(SecuritySpec::Invalid(kind, selection.into()));
+        return Some(Object { line, metadata, body, source: Source::default() });
+    }
+    let mut guard = guards::read(kind, &selection, fields)?;
+    if detail == Detail::Reduced && !matches!(guard.requests[..], [] | [Requests::Directions(_)]) {
+        guard.requests = vec![Requests::All];
+    }
+    let body = guard.body.clone();
+    let source = Source { is_partial: true, guard: Some(Arc::new(guard)), ..Source::default() };
+    Some(Object { line, metadata, body, source })
 }
 
-fn has_unread_source(node: &Node<'_>) -> bool {
-    script::is_unread_source(&node.key) || node.children().iter().any(has_unread_source)
+fn reduce_metadata(Metadata { name, namespace, labels, annotations, .. }: &mut Metadata) {
+    for text in [name, namespace].into_iter().filter(|text| text.len() > MAX_KEPT_BYTES) {
+        *text = shorten(text).to_owned();
+    }
+    for keys in [labels, annotations] {
+        // Only Istio's keys matter to a stand-in, such as those of dry runs and waypoints.
+        keys.retain(|name, _| name.contains("istio.io/"));
+        if keys.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_KEPT_BYTES {
+            keys.clear();
+        }
+    }
+}
+
+fn reduce_selection(selection: &mut Selection) {
+    let labels = selection.selector.match_labels.iter().map(|(name, value)| name.len() + value.len());
+    if labels.sum::<usize>() > MAX_KEPT_BYTES {
+        selection.selector.match_labels.clear();
+    }
+    let targets = selection.target_refs.iter().map(|target| target.kind.len() + target.name.len());
+    if targets.sum::<usize>() > MAX_KEPT_BYTES {
+        selection.target_refs = vec![TargetRef::unreadable()];
+    }
 }

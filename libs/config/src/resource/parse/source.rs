@@ -1,7 +1,9 @@
 //! What an object keeps of its text: the lines of its fields, and the fields that are ignored.
 
+use std::sync::Arc;
+
 use super::field_lines::FieldLines;
-use crate::resource::cost::Cost;
+use crate::resource::{cost::Cost, guard::Guard};
 
 /// What an object keeps of its text. The default is for an object that nobody wrote in a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,13 +17,15 @@ pub struct Source {
     pub(super) size: usize,
     /// True if the text is invalid, and the object has only what could be read of it.
     pub is_partial: bool,
+    /// What it guards, unless it is a security policy.
+    pub(crate) guard: Option<Arc<Guard>>,
 }
 
 impl Source {
     /// Returns what remains of it for an object from an API server, whose text no user wrote.
     #[must_use]
     pub fn without_text(&self) -> Self {
-        Self { cost: self.cost, ..Self::default() }
+        Self { cost: self.cost, guard: self.guard.clone(), ..Self::default() }
     }
 
     /// Returns the number of lines from the object's first to a field, or to the innermost one around it that exists.

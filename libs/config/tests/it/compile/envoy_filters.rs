@@ -166,12 +166,12 @@ fn an_object_that_would_grow_by_the_square_is_refused() {
 fn a_refused_authorizer_denies_its_requests() {
     let inbound = "context: SIDECAR_INBOUND";
     let authorizer = http_filter(inbound, "a", OPA);
-    let wasm = http_filter("", "b", "v3.Wasm");
+    let unknown = http_filter("", "b", "v3.Buffer");
     let misspelt = http_filter(inbound, "a", &format!("{OPA}, failure_mode: deny"));
     let untyped = patch("HTTP_FILTER", inbound, "INSERT_FIRST", "name: envoy.ext_authz, config: {}");
     let never = http_filter(&format!("{inbound}, proxy: {{proxyVersion: '^2'}}"), "a", OPA);
     let unknown_match = http_filter(&format!("{inbound}, listener: {{name: other}}"), "a", OPA);
-    for patches in [&[&*authorizer, &wasm][..], &[&misspelt], &[&untyped], &[&never], &[&unknown_match]] {
+    for patches in [&[&*authorizer, &unknown][..], &[&misspelt], &[&untyped], &[&never], &[&unknown_match]] {
         let compiled = compile(patches);
         let [finding] = &compiled.findings[..] else { panic!("{patches:?}: {:?}", compiled.findings) };
         assert!(finding.kind == Kind::FullyInvalid && finding.reason.ends_with("get 403"), "{finding}");

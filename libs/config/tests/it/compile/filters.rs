@@ -46,7 +46,9 @@ fn one_field_that_cannot_be_translated_refuses_the_whole_object() {
         let [finding] = &compiled.findings[..] else { panic!("{patch}: {:?}", compiled.findings) };
         assert!(finding.field.starts_with("spec.configPatches[1].") && finding.field.ends_with(field), "{finding}");
         assert!(finding.reason.contains(reason), "{finding}");
-        assert_eq!((finding.kind, keys(&compiled)), (Kind::FullyInvalid, vec![]));
+        // Both inserted filters are guards, which leave a denial.
+        let remaining = Vec::from_iter(patch.contains("HTTP_FILTER").then_some("shop"));
+        assert_eq!((finding.kind, keys(&compiled)), (Kind::FullyInvalid, remaining));
     }
 }
 

@@ -54,7 +54,13 @@ fn aliases_count_for_the_whole_file_and_the_policies_beyond_its_limit_deny() {
     let errors = parse_changed_documents("f", &text, ("", &ParsedFile::default())).unwrap_err();
     assert!(errors.len() == 1 && errors[0].reason.contains("exceed a size of 32 MiB"), "{errors:?}");
     let file = InputFile { name: "f".into(), text: Ok(text.clone()), is_found: false };
-    assert!(analyze(&[file], "default").unwrap().messages.iter().any(|message| message.reason == errors[0].reason));
+    assert!(
+        analyze(&[file], "default")
+            .unwrap()
+            .messages
+            .iter()
+            .any(|message| message.reason.starts_with(&errors[0].reason))
+    );
     let is_denial = |policy: &Object| matches!(policy.body, Body::Security(SecuritySpec::Invalid(..)));
     let denials: Vec<_> = recover_policies(&text).iter().map(is_denial).collect();
     assert_eq!((denials.len(), denials[0], denials[44]), (45, false, true));

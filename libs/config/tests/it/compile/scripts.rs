@@ -19,6 +19,7 @@ use super::{
 
 const SIMPLE: &str = "function envoy_on_request(r) r:headers():add('a', 'b') end";
 const LOGGING: &str = "function envoy_on_request(r) r:logInfo('a') end";
+const GUARD: &str = "function envoy_on_request(r) r:respond({}) end";
 
 fn extension(key: &str, fields: &str, source: &str) -> String {
     yaml(&format!("TrafficExtension {key}"), "", &format!("spec: {{lua: {{inlineCode: {source:?}}}, {fields}}}"))
@@ -111,6 +112,7 @@ fn a_script_that_does_not_run_for_an_ambient_pod_is_reported() {
     for (text, expected) in [
         (extension("bookinfo/a", "", LOGGING), vec![(Kind::NotEnforced, "spec")]),
         (envoy_filter("bookinfo/a", &lua(&format!("inlineCode: {LOGGING:?}"))), vec![(Kind::NotEnforced, "spec")]),
+        (extension("bookinfo/a", "", GUARD), vec![(Kind::DeniesAll, "spec")]),
         (extension("bookinfo/a", "", SIMPLE), vec![]),
         (extension("isthmus-system/a", "", LOGGING), vec![]),
     ] {
@@ -270,6 +272,25 @@ fn a_refused_script_denies_its_requests_only_if_it_may_answer_or_change_them() {
     assert!(matches!(actions(&extension("bookinfo/a", "", guard))[..], [Action::Script(_)]));
     assert_eq!(recover_policies(&extension("bookinfo/a", "", &format!("{LOGGING} end"))), []);
     assert_eq!(recover_policies(&extension("bookinfo/a", "phase: [", LOGGING)), []);
+}
+
+#[test]
+fn a_route_that_names_unknown_code_of_a_guard_is_denied() {
+    let filter = lua(&format!("source_codes: {{login: {{inline_string: {GUARD:?}}}}}"));
+    let compiled = with_details(&[envoy_filter("bookinfo/a", &format!("{filter}, {}", of_route("name: lgoin")))]);
+    assert_eq!(finding_fields(&compiled), [(Kind::DeniesAll, "spec")]);
+    assert_eq!(filters(&compiled, Some("bookinfo")).current().last().unwrap().action, Action::deny_for_invalid_guard());
+}
+
+#[test]
+fn without_kubernetes_the_guard_of_a_gateway_runs_at_the_shared_ingress() {
+    let spec = "spec: {gatewayClassName: istio, listeners: [{name: http, port: 80, protocol: HTTP}]}";
+    let target = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]";
+    let files = [&*extension("shop/a", target, GUARD), &yaml("ApiGateway shop/edge", "", spec)];
+    let mut cluster = Cluster::new("east", &files, &[]);
+    assert_eq!(filters(&cluster.compile(), None).filters[0].labels["istio"], "ingressgateway");
+    cluster.move_to_api_server("00.yaml");
+    assert!(filters(&cluster.compile(), Some("shop")).filters[0].labels.values().eq(["edge"]));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use isthmus_mesh::{
 use super::node::{Node, Translated};
 use crate::compile::filters::rate_limit::host;
 
-pub(super) const ALL_DIRECTIONS: [Direction; 3] = [Direction::Inbound, Direction::Outbound, Direction::Ingress];
+pub(crate) const ALL_DIRECTIONS: [Direction; 3] = [Direction::Inbound, Direction::Outbound, Direction::Ingress];
 const CONTEXTS: [(&str, &[Direction]); 4] = [
     ("ANY", &ALL_DIRECTIONS),
     ("SIDECAR_INBOUND", &[Direction::Inbound]),

@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::model::Pattern;
 
-use super::{
-    denial,
-    node::{Node, Translated},
-};
+use super::node::{Node, Translated};
+use crate::resource::guard::{Guard, Requests};
 
 /// The last release of Istio, 1.MINOR.PATCH, with which expressions are compared.
 const MAX_MINOR: u8 = 35;
@@ -19,7 +17,7 @@ const MAX_PATCH: u8 = 20;
 const MAX_EXPRESSIONS: usize = 16;
 
 /// Returns the patches that apply. Each other one gets a note.
-pub(super) fn select(patches: Vec<Node<'_>>) -> Translated<Vec<Node<'_>>> {
+pub(super) fn select<'a>(patches: Vec<Node<'a>>, guard: Option<&Guard>) -> Translated<Vec<Node<'a>>> {
     let mut releases = BTreeMap::new();
     for patch in &patches {
         let metadata = patch.at("match.proxy.metadata");
@@ -43,16 +41,20 @@ pub(super) fn select(patches: Vec<Node<'_>>) -> Translated<Vec<Node<'_>>> {
         let named = releases.get(&version(patch).text_or("").unwrap_or_default());
         named.is_none_or(|named| newest.is_some_and(|newest| named.contains(newest)))
     };
+    let guarding = guard.into_iter().flat_map(|guard| &guard.requests).filter_map(|requests| match requests {
+        Requests::Patch(patch) => Some((patch.filter, patches.get(patch.index)?)),
+        _ => None,
+    });
+    let kept: BTreeSet<_> = guarding.clone().filter(|(_, patch)| applies(patch)).map(|(filter, _)| filter).collect();
+    if let Some((filter, patch)) = guarding.into_iter().find(|(filter, _)| !kept.contains(filter)) {
+        return version(patch).refuse(format!("it rules out the only patch for {filter}; remove proxyVersion"));
+    }
     let (selected, skipped): (Vec<_>, Vec<_>) = patches.into_iter().partition(applies);
     let reason = match newest {
         Some(minor) => format!("this patch is skipped, because the object has patches for Istio 1.{minor}; remove it"),
         None => "this patch is skipped, because the expression matches no release of Istio; remove proxyVersion".into(),
     };
-    let keeps_authorizer = selected.iter().any(|patch| patch.peek(denial::needs_authorizer));
     for patch in &skipped {
-        if !keeps_authorizer && denial::needs_authorizer(patch) {
-            return version(patch).refuse("it rules out the only patch for the authorizer; remove proxyVersion");
-        }
         version(patch).note(&reason);
     }
     Ok(selected)

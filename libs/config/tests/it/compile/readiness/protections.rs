@@ -96,10 +96,10 @@ fn strict_mutual_tls_and_scripts_are_guards() {
     differing("TrafficExtension", &guard, "").expect("Unprotected & TrafficExtension shop/p0");
     differing("TrafficExtension", &guard, &guard.replace("403", "401")).expect("");
     differing("TrafficExtension", &script(r#"h:logInfo("seen")"#), "").expect("");
-    // A node proxy does not run the scripts of a namespace.
+    // A node proxy does not run the scripts of a namespace, and denies in their place.
     differing("TrafficExtension", &guard, &guard)
         .change("west", |west| west.workloads[0].pod = Some(PodDetails { is_ambient: true, ..Default::default() }))
-        .expect("Unprotected");
+        .expect("Loss & TrafficExtension shop/p0");
 }
 
 #[test]

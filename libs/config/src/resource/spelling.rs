@@ -4,10 +4,16 @@
 const MAX_QUOTED: usize = 80;
 
 /// Returns the known name that differs from `written` only in case, or in a few letters.
-pub(super) fn nearest<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(written: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let written: Vec<u8> = letters(written).take(MAX_QUOTED).collect();
     let distances = known.into_iter().map(|name| (distance(&written, name), name));
     distances.filter(|(distance, name)| *distance <= (name.len() / 4).clamp(1, 3)).min().map(|(_, name)| name)
+}
+
+/// Returns true if `written` is `name`, or a misspelling of it.
+pub(super) fn resembles(written: &str, name: &str) -> bool {
+    // Whole documents are searched with this, and the length rules most of their words out.
+    written == name || written.len().abs_diff(name.len()) <= 3 && nearest(written, [name]).is_some()
 }
 
 /// Returns true if `written` is the field `name` as protobuf spells it: `per_try_timeout` for `perTryTimeout`.
