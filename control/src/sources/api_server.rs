@@ -58,7 +58,7 @@ const MAX_DEBOUNCE: Duration = Duration::from_millis(200);
 /// Time between a change and its write to disk.
 const PERSIST_DELAY: Duration = Duration::from_secs(3);
 /// The file has all objects and pods, and in large clusters some change all the time. So for each of them a write waits this
-/// much longer, which keeps its cost a second the same. Security policies and invalid objects do not wait for it.
+/// much longer, which keeps its cost a second the same. Guards and invalid objects do not wait for it.
 const PERSIST_DELAY_BY_OBJECT: Duration = Duration::from_millis(3);
 /// How long a start waits for the current security policies before it uses the saved ones, which may allow more.
 const POLICY_WAIT: Duration = Duration::from_secs(2);
@@ -67,7 +67,7 @@ const POLICY_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct SavedState {
     texts: BTreeMap<String, Arc<str>>,
-    /// The invalid security policies. `None`: the release that wrote the file did not read policies.
+    /// The invalid guards. `None`: the release that wrote the file did not read policies.
     #[serde(default)]
     rejected: Option<BTreeMap<String, String>>,
     #[serde(rename = "seen")]
@@ -294,7 +294,7 @@ impl Source {
         while let Some(event) = next {
             let is_document = event.kind().is_document();
             self.objects_changed |= is_document;
-            policies |= event.kind().is_security();
+            policies |= event.kind().shares_last_valid();
             let differs = self.cache.apply(event);
             changed |= differs;
             documents |= differs && is_document;

@@ -27,6 +27,7 @@ use crate::{
     object::{ObjectContent, WatchedObject},
     pod::Pod,
     status::ObjectStatus,
+    wasm_plugin,
 };
 
 /// A change that a watch reports.
@@ -100,7 +101,7 @@ impl Cache {
         let mut cache = Self { pods: pods.into_iter().collect(), nodes, gateway_services, ..Self::default() };
         for (name, document) in documents {
             let kind = Kind::ALL.into_iter().find(|kind| name.split('/').next() == Some(&kind.to_string()));
-            if let Some(kind) = kind {
+            if let Some(kind) = kind.or(name.starts_with(wasm_plugin::KIND).then_some(Kind::TrafficExtension)) {
                 cache.apply_document(kind, name.clone(), document.clone());
             }
         }
@@ -271,13 +272,7 @@ impl Cache {
             Kind::Node => self.nodes.keys().map(|node| NamespacedName::new("", node)).collect(),
             _ => {
                 let names = self.documents.get(&kind).into_iter().flat_map(BTreeMap::keys);
-                names
-                    .filter_map(|name| name.split_once('/'))
-                    .map(|(_, name)| match name.split_once('/') {
-                        Some((namespace, name)) => NamespacedName::new(namespace, name),
-                        None => NamespacedName::new("", name),
-                    })
-                    .collect()
+                names.filter_map(|name| NamespacedName::of_document(name)).collect()
             }
         }
     }

@@ -53,7 +53,7 @@ pub enum Kind {
     Sidecar,
     /// `networking.istio.io` EnvoyFilter.
     EnvoyFilter,
-    /// `extensions.istio.io` TrafficExtension.
+    /// `extensions.istio.io` TrafficExtension, and WasmPlugin.
     TrafficExtension,
     /// `gateway.networking.k8s.io` GatewayClass.
     GatewayClass,
@@ -221,6 +221,13 @@ impl Kind {
     #[must_use]
     pub fn is_security(self) -> bool {
         self.group() == SECURITY
+    }
+
+    /// Returns true for Istio's kinds that may be guards. While such an object is invalid, its status has the last valid version.
+    #[must_use]
+    pub fn shares_last_valid(self) -> bool {
+        self.is_security()
+            || matches!(self, Self::EnvoyFilter | Self::TrafficExtension | Self::Sidecar | Self::DestinationRule)
     }
 
     /// Returns true for the kinds of Flagger and Argo Rollouts, which the mesh only reads.

@@ -83,6 +83,7 @@ pub mod state_configmap;
 pub mod status;
 pub mod token_review;
 pub mod topology;
+mod wasm_plugin;
 pub mod watch;
 pub mod webhook_ca_bundle;
 pub mod webhook_removal;

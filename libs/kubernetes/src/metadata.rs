@@ -6,7 +6,7 @@ use isthmus_mesh::name::Locality;
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
-use crate::kind::Kind;
+use crate::{kind::Kind, wasm_plugin};
 
 /// Label of nodes and pods with their region.
 pub(crate) const REGION_LABEL: &str = "topology.kubernetes.io/region";
@@ -34,6 +34,14 @@ impl NamespacedName {
         Self { namespace: namespace.to_owned(), name: name.to_owned() }
     }
 
+    /// Reverses [`Self::document_name`].
+    pub(crate) fn of_document(document: &str) -> Option<Self> {
+        let (kind, rest) = document.split_once('/')?;
+        let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
+        let mark = if kind == wasm_plugin::KIND { wasm_plugin::MARK } else { "" };
+        Some(Self::new(namespace, &format!("{name}{mark}")))
+    }
+
     /// Reads both from the metadata of an object.
     #[must_use]
     pub fn from_metadata(metadata: &ObjectMeta) -> Self {
@@ -48,6 +56,9 @@ impl NamespacedName {
     pub fn document_name(&self, kind: Kind) -> String {
         match self.namespace.as_str() {
             "" => format!("{kind}/{}", self.name),
+            namespace if let Some(name) = self.name.strip_suffix(wasm_plugin::MARK) => {
+                format!("{}/{namespace}/{name}", wasm_plugin::KIND)
+            }
             namespace => format!("{kind}/{namespace}/{}", self.name),
         }
     }

@@ -4,6 +4,7 @@
 //! sources and gives equal objects. Metadata that the API server and other controllers add (versions, managed fields,
 //! owners, the last applied configuration) is left out: it would make documents differ without a change of content.
 
+pub mod dropped_fields;
 mod manager;
 mod rollout;
 
@@ -20,6 +21,7 @@ use crate::{
     node::Node,
     pod::Pod,
     status::ObjectStatus,
+    wasm_plugin,
 };
 
 /// `kubectl apply` stores the last applied object in this annotation.
@@ -105,9 +107,10 @@ fn to_document(kind: Kind, key: &NamespacedName, object: DynamicObject) -> Resul
         // Tools copy whole objects into annotations.
         annotations.retain(|name, _| name.starts_with("isthmus.dev/"));
     }
+    let is_plugin = object.types.as_ref().is_some_and(|types| types.kind == wasm_plugin::KIND);
     let version = object.types.map_or_else(|| kind.api_resource("v1").api_version, |types| types.api_version);
     fields.insert("apiVersion".into(), version.into());
-    fields.insert("kind".into(), kind.as_str().into());
+    fields.insert("kind".into(), if is_plugin { wasm_plugin::KIND } else { kind.as_str() }.into());
     annotations.remove(LAST_APPLIED_ANNOTATION);
     annotations.extend(manager.map(|manager| (MANAGER_ANNOTATION.into(), manager)));
     let mut metadata = Map::from_iter([("name".to_owned(), Value::from(key.name.as_str()))]);

@@ -144,18 +144,18 @@ pub(crate) async fn patch_status(
     object: &ObjectStatus,
     patch: &Patch<Value>,
 ) -> Result<Patched, String> {
-    let (resource, key) = (object.kind.api_resource(&object.version), &object.key);
-    let api: Api<DynamicObject> = match key.namespace.as_str() {
+    let resource = object.api_resource();
+    let api: Api<DynamicObject> = match object.key.namespace.as_str() {
         "" => Api::all_with(client.clone(), &resource),
         namespace => Api::namespaced_with(client.clone(), namespace, &resource),
     };
     let params = PatchParams { force: matches!(patch, Patch::Apply(_)), ..PatchParams::apply(FIELD_MANAGER) };
-    let response = tokio::time::timeout(REQUEST_TIMEOUT, api.patch_status(&key.name, &params, patch)).await;
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, api.patch_status(object.name(), &params, patch)).await;
     match response {
         Ok(Ok(_)) => Ok(Patched::Written),
         Ok(Err(kube::Error::Api(status))) if matches!(status.code, 404 | 409) => Ok(Patched::Outdated),
         Ok(Err(kube::Error::Api(status))) if status.code == 403 => {
-            Err(format!("{}; the role needs `patch` of {}/status", status.message, object.kind.plural()))
+            Err(format!("{}; the role needs `patch` of {}/status", status.message, resource.plural))
         }
         Ok(Err(error)) => Err(root_cause(&error)),
         Err(_) => Err("the API server does not respond".into()),

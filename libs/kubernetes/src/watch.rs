@@ -5,6 +5,7 @@
 
 mod backoff;
 mod crd;
+mod extensions;
 mod health;
 mod list_watch;
 mod namespaced;
@@ -57,7 +58,12 @@ async fn watch(
 ) {
     match (kind.crd_name(), namespaces) {
         (None, Some(namespaces)) => namespaced::watch(client, kind, &namespaces, sender, health).await,
-        (None, None) => list_watch::watch(client, kind, "v1", sender, health).await,
-        (Some(definition), _) => crd::watch(client, kind, &definition, sender, health).await,
+        (None, None) => list_watch::watch(client, kind, &kind.api_resource("v1"), true, sender, health).await,
+        (Some(definition), _) if kind == Kind::TrafficExtension => {
+            extensions::watch(client, &definition, sender, health).await
+        }
+        (Some(definition), _) => {
+            crd::watch(client, kind, &definition, |version| kind.api_resource(version), sender, health).await
+        }
     }
 }

@@ -4,6 +4,8 @@ from kube import Failed, eventually
 from mesh import BOOKINFO, SHOP, SYSTEM, Mesh
 from rbac import Permission, compare, permissions, report, requests
 
+from stories.wasm_plugins import plugin_fails_closed
+
 ACCOUNT = "control"
 KINDS = "roles,clusterroles,rolebindings,clusterrolebindings"
 # Requests for which no story lasts long enough: an Event is counted after half a minute, a Secret written when a key is renewed.
@@ -126,6 +128,7 @@ def check_nothing_forbidden(mesh: Mesh) -> None:
 def least_privilege(mesh: Mesh) -> None:
     """control has used each of its permissions by now, and none of its requests was forbidden"""
     cluster = mesh.first
+    plugin_fails_closed(mesh)
     cluster.kubectl("apply", "-f", BOOKINFO / "failoverpolicy.yaml")
     cluster.apply(OBJECTS.replace("NAME", cluster.name))
     cluster.kubectl("create", "-f", "-", text=ROLLOUT_CRDS)

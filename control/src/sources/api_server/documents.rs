@@ -1,4 +1,4 @@
-//! Parses the documents of the API server, and shares the last valid version of security policies through their status.
+//! Parses the documents of the API server, and shares the last valid version of guards through their status.
 //!
 //! A new pod of control has an empty disk. Without that copy it would deny everything that an invalid policy selects,
 //! while the other replica enforces the last valid version.
@@ -25,7 +25,7 @@ pub(super) fn parse_object(file: &str, text: &str) -> Result<Arc<Objects>, Vec<D
     Ok(Arc::new(objects.iter().map(without_source).map(Arc::new).collect()))
 }
 
-/// Reads an invalid object if it is a security policy.
+/// Reads an invalid object if it is a guard.
 pub(super) fn recover_policies(text: &str) -> Vec<Object> {
     resource::recover_policies(text).into_iter().map(|object| Object { line: 0, ..object }).collect()
 }

@@ -87,8 +87,9 @@ impl DesiredStatuses {
         for name in due {
             let update = statuses.get(&name).zip(files.status(&name)).and_then(|(object, status)| {
                 let findings = self.findings.get(&name).into_iter().flatten().collect();
-                // A new replica of control needs the version in force of an invalid policy.
-                let last_valid = files.superseded_text(&name).filter(|_| object.kind.is_security()).map(String::from);
+                // A new replica of control needs the version in force of an invalid guard.
+                let last_valid =
+                    files.superseded_text(&name).filter(|_| object.kind.shares_last_valid()).map(String::from);
                 let mut update = conditions::status_update(object, status, findings, local_cluster)?;
                 if self.left_to_istio.contains(&name) {
                     update.conditions = conditions::left_to_istio();

@@ -34,7 +34,7 @@ rules:
     resources: [virtualservices, destinationrules, gateways, serviceentries, workloadentries, sidecars, envoyfilters]
     verbs: [list, watch]
   - apiGroups: [extensions.istio.io]
-    resources: [trafficextensions]
+    resources: [trafficextensions, wasmplugins]
     verbs: [list, watch]
   - apiGroups: [telemetry.istio.io]
     resources: [telemetries]
@@ -70,6 +70,7 @@ rules:
       - sidecars.networking.istio.io
       - envoyfilters.networking.istio.io
       - trafficextensions.extensions.istio.io
+      - wasmplugins.extensions.istio.io
       - authorizationpolicies.security.istio.io
       - peerauthentications.security.istio.io
       - requestauthentications.security.istio.io
@@ -95,7 +96,7 @@ rules:
     resources: [virtualservices/status, destinationrules/status, gateways/status, serviceentries/status, workloadentries/status, sidecars/status, envoyfilters/status]
     verbs: [patch]
   - apiGroups: [extensions.istio.io]
-    resources: [trafficextensions/status]
+    resources: [trafficextensions/status, wasmplugins/status]
     verbs: [patch]
   - apiGroups: [telemetry.istio.io]
     resources: [telemetries/status]

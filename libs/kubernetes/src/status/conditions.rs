@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 pub use isthmus_config::compile::ingress::gateway_api::status::{ACCEPTED, PROGRAMMED, RESOLVED_REFS};
 use k8s_openapi::jiff::Timestamp;
-use kube::core::DynamicObject;
+use kube::core::{ApiResource, DynamicObject};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -12,6 +12,7 @@ use crate::{
     events::{Event, Regarding},
     kind::Kind,
     metadata::NamespacedName,
+    wasm_plugin,
 };
 
 /// Condition: it exports a service that can be exported (MCS).
@@ -26,7 +27,7 @@ const MESH_CONDITIONS: [&str; 4] = [ACCEPTED, RESOLVED_REFS, PROGRAMMED, VALID];
 const EXPORT_CONDITIONS: [&str; 2] = [READY, CONFLICT];
 /// Longer messages, which quote long input, are cut.
 const MAX_MESSAGE_CHARS: usize = 1024;
-/// The field of `status` in which an invalid security policy has its last valid document.
+/// The field of `status` in which an invalid guard has its last valid document.
 const LAST_VALID: &str = "isthmusLastValid";
 
 /// An object's metadata and its current conditions.
@@ -54,7 +55,7 @@ pub struct ObjectStatus {
     pub load_balancer: Vec<(&'static str, String)>,
     /// True if the mesh wrote these addresses.
     pub has_own_load_balancer: bool,
-    /// The last valid document that the status of a security policy has.
+    /// The last valid document that the status of a guard has.
     pub last_valid: Option<String>,
 }
 
@@ -144,7 +145,7 @@ pub struct StatusUpdate {
     pub object: ObjectStatus,
     /// All conditions that the mesh writes for it.
     pub conditions: Vec<DesiredCondition>,
-    /// The document in force, if the object is an invalid security policy.
+    /// The document in force, if the object is an invalid guard.
     pub last_valid: Option<String>,
 }
 
@@ -180,7 +181,7 @@ impl ObjectStatus {
             resource_version: object.metadata.resource_version.clone().filter(|_| !is_merged_by_type(kind)),
             load_balancer: load_balancer(&object.data),
             has_own_load_balancer: has_own_load_balancer(object),
-            last_valid: last_valid.filter(|_| kind.is_security()).map(String::from),
+            last_valid: last_valid.filter(|_| kind.shares_last_valid()).map(String::from),
             whole_status: kind.is_gateway_api().then(|| {
                 let status = object.data.get("status").cloned().unwrap_or_default();
                 (object.metadata.resource_version.clone().unwrap_or_default(), status)
@@ -188,14 +189,25 @@ impl ObjectStatus {
         })
     }
 
+    /// Returns the resource under which the API server has the object.
+    pub(crate) fn api_resource(&self) -> ApiResource {
+        let is_plugin = self.key.name.ends_with(wasm_plugin::MARK);
+        if is_plugin { wasm_plugin::api_resource(&self.version) } else { self.kind.api_resource(&self.version) }
+    }
+
+    /// Returns the name that it has there.
+    pub(crate) fn name(&self) -> &str {
+        self.key.name.trim_end_matches(wasm_plugin::MARK)
+    }
+
     /// Reference for an Event. Events about a namespace are written into it.
     fn to_regarding(&self) -> Regarding {
         let namespace = if self.kind == Kind::Namespace { &self.key.name } else { &self.key.namespace };
         Regarding {
-            api_version: self.kind.api_resource(&self.version).api_version,
-            kind: self.kind.as_str().into(),
+            api_version: self.api_resource().api_version,
+            kind: self.api_resource().kind,
             namespace: namespace.clone(),
-            name: self.key.name.clone(),
+            name: self.name().into(),
             uid: self.uid.clone(),
         }
     }
@@ -242,7 +254,7 @@ impl StatusUpdate {
         };
         let others = self.object.foreign_conditions.iter().filter(|_| !self.is_merged_by_type()).cloned();
         let conditions: Vec<_> = others.chain(self.conditions.iter().map(to_json)).collect();
-        let mut metadata = json!({"name": self.object.key.name});
+        let mut metadata = json!({"name": self.object.name()});
         if let (false, Some(fields)) = (self.object.key.namespace.is_empty(), metadata.as_object_mut()) {
             fields.insert("namespace".into(), self.object.key.namespace.as_str().into());
         }
@@ -251,10 +263,10 @@ impl StatusUpdate {
         }
         let mut status = BTreeMap::from([("conditions", json!(conditions))]);
         // In a merge patch, null removes the field.
-        status.extend(self.object.kind.is_security().then(|| (LAST_VALID, json!(self.last_valid))));
+        status.extend(self.object.kind.shares_last_valid().then(|| (LAST_VALID, json!(self.last_valid))));
         json!({
-            "apiVersion": self.object.kind.api_resource(&self.object.version).api_version,
-            "kind": self.object.kind.as_str(),
+            "apiVersion": self.object.api_resource().api_version,
+            "kind": self.object.api_resource().kind,
             "metadata": metadata,
             "status": status,
         })

@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
 use super::{backoff::WatchBackoff, health::ApiServerHealth, list_watch};
-use crate::{Kind, cache::ObjectEvent};
+use crate::{Kind, cache::ObjectEvent, object::dropped_fields};
 
 /// State of a CRD.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ enum CrdState {
     /// Not installed, or not established yet.
     NotInstalled,
     /// Installed, and served in this version.
-    Served(String),
+    Served { version: String, keeps_fields: bool },
 }
 
 /// The version of a custom kind that control uses.
@@ -54,6 +54,7 @@ pub(super) async fn watch(
     client: Client,
     kind: Kind,
     crd_name: &str,
+    resource_of_version: impl Fn(&str) -> kube::api::ApiResource,
     sender: &mpsc::Sender<ObjectEvent>,
     health: &ApiServerHealth,
 ) {
@@ -70,8 +71,9 @@ pub(super) async fn watch(
                     CrdState::NotInstalled => {
                         let _ = sender.send(ObjectEvent::NotInstalled(kind)).await;
                     }
-                    CrdState::Served(version) => {
-                        return list_watch::watch(client.clone(), kind, &version, sender, health).await;
+                    CrdState::Served { version, keeps_fields } => {
+                        let resource = resource_of_version(&version);
+                        return list_watch::watch(client.clone(), kind, &resource, keeps_fields, sender, health).await;
                     }
                 }
                 std::future::pending().await
@@ -126,14 +128,17 @@ async fn watch_crd(
 
 impl CrdState {
     fn of(served: Option<ServedVersion>) -> Self {
-        served.map_or(Self::NotInstalled, |version| Self::Served(version.name))
+        served.map_or(Self::NotInstalled, |version| Self::Served {
+            keeps_fields: dropped_fields::are_kept_by(&version.schema),
+            version: version.name,
+        })
     }
 
     /// Replaces the state; logs and returns true if it has changed.
     fn replace(&mut self, new_state: Self, definition: &str) -> bool {
         let is_changed = *self != new_state;
         match &new_state {
-            Self::Served(version) if is_changed => tracing::info!(definition, version, "a CRD is installed"),
+            Self::Served { version, .. } if is_changed => tracing::info!(definition, version, "a CRD is installed"),
             Self::NotInstalled if is_changed => {
                 tracing::info!(definition, "a CRD is not installed; the mesh runs without its objects")
             }
@@ -209,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_crd_counts_once_it_is_established_and_served() {
-        let served = |version: &str| CrdState::Served(version.into());
+        let served = |version: &str| CrdState::Served { version: version.into(), keeps_fields: false };
         let three = [("v1", true, false), ("v1beta1", true, true), ("v1alpha3", true, false)];
         assert_eq!(definition("True", &three), served("v1beta1"));
         assert_eq!(definition("False", &three), CrdState::NotInstalled);

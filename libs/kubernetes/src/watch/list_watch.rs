@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, stream::BoxStream};
 use kube::{
     Api, Client,
-    core::DynamicObject,
+    core::{ApiResource, DynamicObject},
     runtime::{
         WatchStreamExt,
         watcher::{self, Event},
@@ -12,7 +12,13 @@ use kube::{
 use tokio::sync::mpsc;
 
 use super::{backoff::WatchBackoff, health::ApiServerHealth};
-use crate::{Kind, cache::ObjectEvent, client::WATCH_TIMEOUT, metadata::NamespacedName, object::WatchedObject};
+use crate::{
+    Kind,
+    cache::ObjectEvent,
+    client::WATCH_TIMEOUT,
+    metadata::NamespacedName,
+    object::{WatchedObject, dropped_fields},
+};
 
 /// Settings of all watches; page size and bookmarks are kube's defaults.
 pub(crate) fn watch_config() -> watcher::Config {
@@ -26,16 +32,20 @@ pub(super) fn events(api: Api<DynamicObject>, kind: Kind) -> BoxStream<'static, 
     watcher::watcher(api, config).backoff(WatchBackoff::default()).boxed()
 }
 
-/// Sends events until the receiver is dropped.
+/// Sends events until the receiver is dropped. `keeps_fields` is false if a CRD may [drop fields](dropped_fields).
 pub(super) async fn watch(
     client: Client,
     kind: Kind,
-    version: &str,
+    resource: &ApiResource,
+    keeps_fields: bool,
     sender: &mpsc::Sender<ObjectEvent>,
     health: &ApiServerHealth,
 ) {
-    let api = Api::<DynamicObject>::all_with(client, &kind.api_resource(version));
-    let resource = kind.crd_name().unwrap_or_else(|| kind.plural().to_owned());
+    let api = Api::<DynamicObject>::all_with(client, resource);
+    let resource = match kind.crd_name() {
+        Some(_) => format!("{}.{}", resource.plural, resource.group),
+        None => resource.plural.clone(),
+    };
     let mut events = events(api, kind);
     let mut buffer = ListBuffer::new(kind);
     while let Some(event) = events.next().await {
@@ -43,6 +53,7 @@ pub(super) async fn watch(
             Err(error) => health.on_error(&resource, &error),
             Ok(event) => {
                 health.on_event(&resource, &event);
+                let event = event.modify(|object| dropped_fields::mark(kind, object, keeps_fields));
                 let Some(event) = buffer.on_event(event) else { continue };
                 if sender.send(event).await.is_err() {
                     return;
