@@ -49,6 +49,14 @@ pub struct UpgradeArgs {
     pub unset: Vec<String>,
 }
 
+#[derive(Debug, Default, Args)]
+#[non_exhaustive]
+pub struct UpgradeOptions {
+    /// Upgrade even if the new release would deny running traffic in the place of a guard that it cannot use.
+    #[arg(long)]
+    pub force: bool,
+}
+
 #[derive(Clone, Debug, Args)]
 pub struct RolloutArgs {
     /// Run this image in all components and sidecars [default: localhost/isthmus:VERSION].

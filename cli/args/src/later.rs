@@ -4,9 +4,10 @@
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 
 use crate::{
-    ContextArgs, LogsArgs, RunOptions, StateDirArg, UpOptions,
+    ContextArgs, LogsArgs, RunOptions, StateDirArg, UpOptions, UpgradeOptions,
     expose::options::{ExposeOptions, ForwardOptions},
     failover::options::FailoverOptions,
+    federation::LaterMembersCommand,
     host::LaterHostCommand,
     switchover::SwitchoverOptions,
 };
@@ -20,6 +21,8 @@ pub enum LaterCommand {
     Logs(LogsArgs),
     #[command(skip)]
     Host(LaterHostCommand),
+    #[command(skip)]
+    Members(LaterMembersCommand),
 }
 
 /// What [`crate::Cli`] is for the commands of release 0.4.0.
@@ -40,6 +43,11 @@ impl LaterCli {
         let command = match matches.subcommand() {
             Some(("host", host)) if host.subcommand_name().is_some_and(LaterHostCommand::has_subcommand) => {
                 LaterCommand::Host(LaterHostCommand::from_arg_matches(host)?)
+            }
+            Some(("federation", members))
+                if members.subcommand_name().is_some_and(LaterMembersCommand::has_subcommand) =>
+            {
+                LaterCommand::Members(LaterMembersCommand::from_arg_matches(members)?)
             }
             Some((name, _)) if LaterCommand::has_subcommand(name) => LaterCommand::from_arg_matches(matches)?,
             _ => return Ok(None),
@@ -62,6 +70,7 @@ pub struct LaterOptions {
     pub run: RunOptions,
     pub switchover: SwitchoverOptions,
     pub up: UpOptions,
+    pub upgrade: UpgradeOptions,
 }
 
 impl LaterOptions {
@@ -77,6 +86,7 @@ impl LaterOptions {
         let forward = matches.subcommand_matches("forward").map(ForwardOptions::from_arg_matches);
         let run = matches.subcommand_matches("run").map(RunOptions::from_arg_matches);
         let up = matches.subcommand_matches("up").map(UpOptions::from_arg_matches);
+        let upgrade = matches.subcommand_matches("upgrade").map(UpgradeOptions::from_arg_matches);
         Ok(Self {
             expose: expose.transpose()?.unwrap_or_default(),
             failover: failover.transpose()?.unwrap_or_default(),
@@ -84,6 +94,7 @@ impl LaterOptions {
             run: run.transpose()?.unwrap_or_default(),
             switchover: switchover.transpose()?.unwrap_or_default(),
             up: up.transpose()?.unwrap_or_default(),
+            upgrade: upgrade.transpose()?.unwrap_or_default(),
         })
     }
 
@@ -97,11 +108,13 @@ impl LaterOptions {
         match command.get_name() {
             "cluster" | "failover" => command.mut_subcommands(FailoverOptions::add_to),
             "expose" => ExposeOptions::add_to(command),
+            "federation" => LaterMembersCommand::augment_subcommands(command),
             "forward" => ForwardOptions::augment_args(command),
             "host" => LaterHostCommand::augment_subcommands(command),
             "run" => RunOptions::augment_args(command),
             "switchover" => SwitchoverOptions::augment_args(command),
             "up" => UpOptions::augment_args(command),
+            "upgrade" => UpgradeOptions::augment_args(command),
             _ => command,
         }
     }

@@ -64,13 +64,17 @@ pub use failover::{
     ChangeArgs, ControlSelector, DrainArgs, FailoverCommand, OperationArgs, QueryArgs, ScenarioArgs, ServiceCommand,
     ServicesArgs, cluster_selector::ClusterSelector, options::FailoverOptions,
 };
-pub use federation::{FederationCommand, MemberSelector, MembersCommand, TakeOverArgs, TokenCommand};
+pub use federation::{
+    FederationCommand, LaterMembersCommand, MemberSelector, MembersCommand, RotateKeyArgs, TakeOverArgs, TokenCommand,
+};
 pub use global::ContextArgs;
 pub use help::{COMPONENTS, GROUPS, command};
 pub use host::{HostCommand, HostStartArgs, LaterHostCommand};
 pub use inject::{InjectArgs, ManifestFormat};
 pub use inspect::{AnalyzeArgs, AuthzCommand, ExplainArgs, ProxyConfigArgs, ProxySource, ProxyTable, ReportFormat};
-pub use install::{InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs};
+pub use install::{
+    InstallArgs, InstallCommand, JoinInstallArgs, RolloutArgs, UninstallArgs, UpgradeArgs, UpgradeOptions,
+};
 pub use later::{LaterCli, LaterCommand, LaterOptions};
 pub use link::{LinkCommand, LinkSetArgs, LinkTestArgs, NetworkCommand};
 pub use local::{StateDirArg, UpArgs, UpOptions};

@@ -2,8 +2,8 @@
 
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{
-    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LaterCli, LaterCommand, LaterOptions,
-    LinkCommand, ListCommand, RoleCommand, StateDirArg,
+    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LaterCli, LaterCommand,
+    LaterMembersCommand, LaterOptions, LinkCommand, ListCommand, RoleCommand, StateDirArg,
 };
 use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
 use isthmus_output::terminal;
@@ -19,7 +19,7 @@ use crate::{
     diagnostics::{self, link_test},
     failover, federation, inject,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
-    members, node, rollout, status, switchover, trust, version,
+    members, node, rollout, rotate_key, status, switchover, trust, version,
 };
 
 /// Runs a command for operators. `build` is the version of the program with its commit, which no library knows, so
@@ -62,6 +62,10 @@ pub fn run_later(cli: LaterCli) -> anyhow::Result<()> {
         }
         #[cfg(target_os = "linux")]
         LaterCommand::Logs(args) => crate::local::logs::run(&cli.state_dir.resolve()?, &args),
+        LaterCommand::Members(LaterMembersCommand::RotateKey(args)) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(async { rotate_key::run(&MeshTarget::resolve(cli.contexts, cli.state_dir)?, &args).await })
+        }
         LaterCommand::Host(_) if cli.contexts.is_given() => {
             anyhow::bail!("this command acts on this machine; leave out --context")
         }
@@ -121,7 +125,7 @@ async fn dispatch(
         Command::ProxyConfig(args) => proxy_config::run(|| MeshTarget::resolve(contexts, state), &args).await,
         Command::Trace(args) => trace::run(&MeshTarget::resolve(contexts, state)?, args).await,
         Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command).await,
+        Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command, later).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(args) => match state.resolve_for_host() {
             Ok(state) if !contexts.is_given() && state.has_host() => {
@@ -175,10 +179,10 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand, later
     }
 }
 
-async fn run_installation(target: &MeshTarget, command: InstallCommand) -> anyhow::Result<()> {
+async fn run_installation(target: &MeshTarget, command: InstallCommand, later: &LaterOptions) -> anyhow::Result<()> {
     match command {
         InstallCommand::Install(install) => install::install(target, install).await,
-        InstallCommand::Upgrade(upgrade) => install::upgrade(target, &upgrade).await,
+        InstallCommand::Upgrade(upgrade) => install::upgrade_with(target, &upgrade, &later.upgrade).await,
         InstallCommand::Uninstall(uninstall) => uninstall::run(target, &uninstall).await,
     }
 }

@@ -7,9 +7,11 @@
 //! | `service` | runs the cluster under systemd, or in the background |
 //! | `readiness` | waits until the cluster works, or says why it will not |
 //! | `preparation` | the settings of the kernel |
+//! | `denials` | stops an upgrade that would deny running traffic |
 //! | `removal` | deletes the state, and keeps the user's files |
 //! | `start`, `serve`, `leave` | the commands of these names |
 
+mod denials;
 mod leave;
 mod membership;
 mod preparation;

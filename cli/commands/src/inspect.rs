@@ -11,7 +11,7 @@
 pub mod analyze;
 pub mod authz;
 pub mod explain;
-mod files;
+pub(crate) mod files;
 pub mod listing;
 pub mod proxy_config;
 mod proxy_view;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isthmus_access::target::MeshTarget;
-use isthmus_args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs};
+use isthmus_args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs, UpgradeOptions};
 use isthmus_chart::{
     ValuesFile,
     settings::{Setting, merge},
@@ -21,7 +21,7 @@ use crate::{
     ambient_removal,
     cloud::{Cloud, EXPOSURE},
     cluster::{self, KubernetesCluster},
-    coexistence, dns_zone, gated_pods, istio_namespace, istio_objects,
+    coexistence, denials, dns_zone, gated_pods, istio_namespace, istio_objects,
     manifests::Manifest,
     member, obstacles,
     progress::Progress,
@@ -65,6 +65,11 @@ pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
 
 /// Runs `isthmus upgrade`: upgrades an installation to the release of this binary.
 pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
+    upgrade_with(target, upgrade, &UpgradeOptions::default()).await
+}
+
+/// Does what [`upgrade`] does, with the options that were added after release 0.4.0.
+pub async fn upgrade_with(target: &MeshTarget, upgrade: &UpgradeArgs, options: &UpgradeOptions) -> Result<()> {
     let rollout = &upgrade.rollout;
     let file = read_values(rollout)?;
     let cluster = KubernetesCluster::connect(target).await?;
@@ -87,9 +92,12 @@ pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
         format_args!("{} from {} to {}, image {}", new.cluster, old.version, new.version, new.image),
     );
     print_root_changes(&cluster, &new, rollout).await;
-    print_refused_authorizers(&cluster, rollout).await;
     if predates_guarantees(&old.version.to_string()) {
         print_promise_changes(target, &cluster, rollout).await;
+    }
+    // A change of values must stay possible while a guard is broken, and that guard denies already.
+    if old.version != new.version {
+        check_denials(&cluster, &new, rollout, options).await?;
     }
     roll_out(&cluster, &new, rollout).await
 }
@@ -116,13 +124,24 @@ async fn print_root_changes(cluster: &KubernetesCluster, release: &Release, roll
     }
 }
 
-/// Names the EnvoyFilters and TrafficExtensions in whose place this release denies requests.
-async fn print_refused_authorizers(cluster: &KubernetesCluster, rollout: &RolloutArgs) {
+/// Fails if this release would deny running traffic in the place of a guard, or if that cannot be found out.
+async fn check_denials(
+    cluster: &KubernetesCluster,
+    release: &Release,
+    rollout: &RolloutArgs,
+    options: &UpgradeOptions,
+) -> Result<()> {
+    let found = denials::in_cluster(cluster, release).await;
+    let found = found.unwrap_or_else(|error| vec![format!("the guards cannot be checked: {error:#}")]);
     let progress = Progress::new(rollout.output, rollout.dry_run);
-    match istio_objects::refused_authorizers(&cluster.objects).await {
-        Ok(filters) => filters.iter().for_each(|filter| progress.step("note", format_args!("{filter}"))),
-        Err(error) => progress.step("note", format_args!("the filters and scripts are not checked: {error}")),
-    }
+    found.iter().for_each(|denial| progress.step("warning", denial));
+    anyhow::ensure!(
+        found.is_empty() || options.force,
+        "nothing was changed, because release {} may deny running traffic; correct or delete the guards that the \
+         warnings name, or accept their denials with --force",
+        release.version
+    );
+    Ok(())
 }
 
 /// Names the services whose constraints or `singleActive` change.

@@ -1,16 +1,14 @@
 //! Finds what `isthmus upgrade` and `isthmus check` say about a cluster's objects without asking control: the objects
 //! whose reach differs from that in earlier releases, the refused filters that deny requests, and the objects of kinds
-//! that control does not watch.
-
-use std::collections::BTreeSet;
+//! that the mesh does not support.
 
 use anyhow::Result;
 use isthmus_access::json::{full_name, text_at};
 use isthmus_chart::settings::Setting;
 use isthmus_config::{
-    analysis::{InputFile, Level, Message, analyze},
+    analysis::{InputFile, Message, analyze},
     compile::root_changes::{self, RootChange},
-    resource::{parse_documents, read_documents, recover_policies},
+    resource::{parse_documents, read_documents},
 };
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
 use isthmus_mesh::telemetry::MeshConfig;
@@ -36,8 +34,8 @@ const MESH_WIDE_KINDS: [VersionedKind; 9] = [
     (GATEWAY_API, "TLSRoute", &["v1", "v1alpha2"]),
     (GATEWAY_API, "TCPRoute", &["v1", "v1alpha2"]),
 ];
-/// The webhook warns of these kinds when they are applied, and nothing else sees those that are there already.
-const UNWATCHED_KINDS: [VersionedKind; 3] = [
+/// The webhook warns of these kinds when they are applied, but not of the objects that are there already.
+const UNSUPPORTED_KINDS: [VersionedKind; 3] = [
     ("extensions.istio.io", "WasmPlugin", &["v1alpha1"]),
     (NETWORKING, "ProxyConfig", &["v1beta1"]),
     (NETWORKING, "WorkloadGroup", &["v1", "v1alpha3"]),
@@ -72,8 +70,7 @@ pub async fn root_changes(client: &DynamicClient, root_namespace: Option<String>
     Ok(root_changes::find(&objects.collect::<Vec<_>>(), &config))
 }
 
-/// Describes the refused EnvoyFilters and TrafficExtensions of all namespaces that have an authorizer or a guarding script.
-/// Their requests get 403, whereas earlier releases let them pass.
+/// Describes the refused EnvoyFilters and TrafficExtensions of all namespaces in whose place requests are denied.
 ///
 /// # Errors
 /// If a kind cannot be listed.
@@ -84,28 +81,10 @@ pub async fn refused_authorizers(client: &DynamicClient) -> Result<Vec<String>> 
 }
 
 fn denials(filters: Vec<Value>) -> Result<Vec<String>> {
-    let as_file = |mut filter: Value| {
-        if let Some(Value::Object(metadata)) = filter.get_mut("metadata") {
-            // An annotation can suppress the message, but not the denial.
-            metadata.remove("annotations");
-        }
-        InputFile { name: full_name(&filter), text: Ok(filter.to_string()), is_found: false }
-    };
+    let as_file = |filter: Value| InputFile { name: full_name(&filter), text: Ok(filter.to_string()), is_found: false };
     let files: Vec<_> = filters.into_iter().map(as_file).collect();
     let messages = analyze(&files, "default")?.messages;
-    // The error of an object that cannot be parsed does not say that it has a guard.
-    let mut unparsed: BTreeSet<_> =
-        files.iter().filter(|file| is_unparsed_guard(file)).map(|file| &file.name).collect();
-    for denial in messages.iter().filter(|message| message.is_denial()) {
-        unparsed.remove(&denial.file);
-    }
-    let is_listed =
-        |message: &&Message| message.is_denial() || (message.level == Level::Error && unparsed.contains(&message.file));
-    Ok(messages.iter().filter(is_listed).map(Message::text).collect())
-}
-
-fn is_unparsed_guard(file: &InputFile) -> bool {
-    file.text.iter().flat_map(|text| recover_policies(text)).any(|object| object.source.is_partial)
+    Ok(messages.iter().filter(|message| message.is_denial()).map(Message::text).collect())
 }
 
 /// Returns each object of an unsupported kind as `Kind namespace/name`, with what happens without it.
@@ -114,7 +93,7 @@ fn is_unparsed_guard(file: &InputFile) -> bool {
 /// If a kind cannot be listed.
 pub async fn unsupported(client: &DynamicClient) -> Result<Vec<(String, String)>> {
     let mut found = vec![];
-    for kind in UNWATCHED_KINDS {
+    for kind in UNSUPPORTED_KINDS {
         for object in list(client, kind, None).await? {
             let text = object.to_string();
             for document in read_documents("", &text, "default") {
@@ -126,7 +105,7 @@ pub async fn unsupported(client: &DynamicClient) -> Result<Vec<(String, String)>
     Ok(found)
 }
 
-async fn list(
+pub(crate) async fn list(
     client: &DynamicClient,
     (group, kind, versions): VersionedKind,
     namespace: Option<&str>,
@@ -191,8 +170,7 @@ mod tests {
                 "spec": { "configPatches": [{ "applyTo": "HTTP_FILTER", "patch": patch }] },
             })
         };
-        let filters =
-            vec![refused("login", "envoy.filters.http.ext_authz"), refused("stats", "envoy.filters.http.wasm")];
+        let filters = vec![refused("login", "envoy.filters.http.ext_authz"), refused("stats", "istio.stats")];
         let listed = denials(filters).unwrap();
         assert_eq!(listed.len(), 1, "{listed:?}");
         assert!(listed[0].starts_with("EnvoyFilter shop/login: ") && listed[0].ends_with("get 403"), "{listed:?}");

@@ -19,6 +19,7 @@
 //! | [`dns_zone`] | removes the mesh's block from the configuration of CoreDNS |
 //! | [`cloud`] | pure: the cloud of a cluster, and the exposure that its load balancers support |
 //! | [`istio_objects`] | the objects whose reach has changed, and those of unsupported kinds |
+//! | [`denials`] | the guards for which an upgrade would deny running traffic |
 //! | `promise_changes` | the services whose constraints or `singleActive` an upgrade changes |
 //! | [`ownership`] | pure: whether the mesh created an object |
 //! | [`rollout`] | pure: why a workload is not ready |
@@ -29,6 +30,7 @@ pub mod cloud;
 pub mod cluster;
 mod coexistence;
 mod crds;
+pub mod denials;
 pub mod dns_zone;
 mod gated_pods;
 mod image;

@@ -14,7 +14,7 @@ use isthmus_output::{OutputArgs, stderr, stdout};
 use isthmus_runtime::users::current_user_id;
 use serde_json::json;
 
-use super::{membership, preparation, readiness, service::Service, settings};
+use super::{denials, membership, preparation, readiness, service::Service, settings};
 use crate::{local::isthmus_binary, shutdown::ShutdownSignal, tokens};
 
 /// Runs `isthmus host start`.
@@ -85,6 +85,10 @@ async fn change(state: &StateDir, service: Service, plan: &Plan, stop: &mut Shut
         changed = request() => changed?,
         () = stop.received() => bail!("interrupted; the change goes on, and {} has its outcome", service.log(state)),
     };
+    // The release that cannot hand over is also the last one that let requests pass without some guards.
+    if changed.is_none() {
+        denials::check(state).await?;
+    }
     // The unit names this program only once the cluster has not refused it.
     service.install()?;
     if let Some(changed) = changed {
