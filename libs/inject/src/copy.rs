@@ -66,6 +66,6 @@ fn recover_originals(status: &mut Status, container: &str, handlers: &Map<String
     }
     for (kind, endpoint) in hook::KINDS {
         let Some(original) = handler(endpoint).and_then(|mut handler| handler.remove(hook::HTTP)) else { continue };
-        status.hooks.entry(container.to_owned()).or_default().insert(kind.to_owned(), original);
+        status.hooks.entry(container.to_owned()).or_default().insert(kind.to_owned(), hook::without_secret(original));
     }
 }

@@ -99,7 +99,8 @@ pub fn inject_template(pod: &Value, workload: Option<&str>, values: &Values) -> 
     let mut hooks = Hooks::new();
     if settings.rewrites_probes {
         rewritten = probe::rewrite(&mut bare);
-        hooks = hook::rewrite(&mut bare, &mut rewritten.handlers, &mut rewritten.warnings);
+        let secret = hook::secret_for(Pod(pod));
+        hooks = hook::rewrite(&mut bare, &secret, &mut rewritten.handlers, &mut rewritten.warnings);
     }
     warnings.extend(rewritten.warnings);
     let mut added = SidecarSpec {

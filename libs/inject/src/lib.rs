@@ -1,7 +1,8 @@
 //! Sidecar injection: decides whether a pod gets a sidecar, and adds it.
 //!
-//! All functions are pure and work on JSON documents. The webhook and `isthmus inject` both use them, so their results are
-//! the same. Pods stay [`serde_json::Value`]s: only the fields that are used have types, and unknown fields are kept.
+//! All functions work on JSON documents, and are pure except that a pod with HTTP lifecycle hooks gets a random secret. The
+//! webhook and `isthmus inject` both use them, so their results are the same.
+//! Pods stay [`serde_json::Value`]s: only the fields that are used have types, and unknown fields are kept.
 //!
 //! ```text
 //!                     labels, annotations           Settings                containers, volumes, probes

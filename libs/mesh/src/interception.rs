@@ -18,6 +18,8 @@ pub use self::list::{Cidr, InterfaceName, InvalidList, Item, List, Port, Selecti
 
 /// The annotation that makes a sidecar call its application from the pod's address, and not from loopback.
 pub const CALL_FROM_POD_ADDRESS: &str = "isthmus.dev/callFromPodAddress";
+/// The header by which the kubelet shows a sidecar that it has a lifecycle hook from the pod's specification.
+pub const HOOK_SECRET_HEADER: &str = "isthmus-hook-secret";
 /// The user and group of a sidecar. With TPROXY, also the mark of packets that it sends with a client's address.
 pub const SIDECAR_ID: u32 = 1337;
 /// The source address of a sidecar's IPv4 connections to its application.

@@ -39,7 +39,7 @@ def istio_job(mesh: Mesh) -> None:
 
 
 def istio_hooks(mesh: Mesh) -> None:
-    """HTTP lifecycle hooks reach an application under STRICT, and may take longer than a probe"""
+    """HTTP lifecycle hooks reach an application under STRICT only from the kubelet, and may take longer than a probe"""
     with namespace(mesh, "hooks") as own:
         hooks = {
             "postStart": {"httpGet": {"path": "/status/200", "port": PORT}},
@@ -47,7 +47,11 @@ def istio_hooks(mesh: Mesh) -> None:
         }
         server = own.echo("hooks", lifecycle=hooks)
         server["spec"]["terminationGracePeriodSeconds"] = 60
-        own.start(server)
+        own.start(server, own.client())
+        address = own.get("pod/echo-v1-hooks")["status"]["podIP"]
+        for hook in ["poststartz", "prestopz"]:
+            if "only the kubelet" not in (answer := own.shell(f"curl -sS -m 20 http://{address}:15021/app-health/app/{hook}")):
+                raise Failed(f"another pod has called {hook}: {answer}")
         if "lifecycle hook" in (log := own.kubectl("logs", "echo-v1-hooks", "-c", "isthmus-proxy")):
             raise Failed(f"the sidecar could not deliver postStart: {log[-1000:]}")
         began = time.monotonic()

@@ -12,6 +12,10 @@ fn copy_of(spec: &Value, annotations: Value, values: &Values) -> Value {
     json!({"spec": original["spec"]})
 }
 
+fn secret_of(pod: &Value) -> &str {
+    pod["spec"]["containers"][0]["lifecycle"]["preStop"]["httpGet"]["httpHeaders"][0]["value"].as_str().unwrap()
+}
+
 #[test]
 fn a_copy_gets_one_sidecar_that_runs_the_original_probes_and_hooks() {
     let spec = json!({"containers": [{
@@ -27,7 +31,9 @@ fn a_copy_gets_one_sidecar_that_runs_the_original_probes_and_hooks() {
         for annotations in [json!({}), json!({"isthmus.dev/capture": "node", "isthmus.dev/workloadAPI": "true"})] {
             let copy = copy_of(&spec, annotations, &values);
             assert_eq!(decide(&copy, Namespace { name: "shop", labels: &labels }, &values), Decision::Inject);
-            assert_eq!(inject(&copy, &values).unwrap().pod["spec"], copy_of(&spec, json!({}), &values)["spec"]);
+            let fresh = copy_of(&spec, json!({}), &values);
+            let expected = fresh["spec"].to_string().replace(secret_of(&fresh), secret_of(&copy));
+            assert_eq!(inject(&copy, &values).unwrap().pod["spec"], expected.parse::<Value>().unwrap());
         }
     }
 }

@@ -39,7 +39,7 @@ fn variable<'a>(injected: &'a Injected, name: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn http_hooks_go_through_the_sidecar_without_a_timeout() {
+fn http_hooks_go_through_the_sidecar_with_a_secret_and_without_a_timeout() {
     let lifecycle = json!({
         "postStart": { "httpGet": { "port": "web", "scheme": "HTTPS" } },
         "preStop": { "httpGet": { "port": 8022, "path": "/stop" } },
@@ -50,15 +50,22 @@ fn http_hooks_go_through_the_sidecar_without_a_timeout() {
     let mut pod = json!({ "spec": { "containers": [app, { "name": "other", "lifecycle": others }] } });
     let result = injected(&pod);
     let containers = &result.pod["spec"]["containers"];
+    let secret = &containers[0]["lifecycle"]["preStop"]["httpGet"]["httpHeaders"][0]["value"];
+    assert!(!injected(&pod).pod.to_string().contains(secret.as_str().unwrap()), "each pod has its own secret");
+    let headers = json!([{ "name": "isthmus-hook-secret", "value": secret }]);
     assert_eq!(
         containers[0]["lifecycle"]["preStop"],
-        json!({ "httpGet": { "path": "/app-health/app/prestopz", "port": 15021 } })
+        json!({ "httpGet": { "path": "/app-health/app/prestopz", "port": 15021, "httpHeaders": headers } })
     );
     assert_eq!(containers[1]["lifecycle"], others);
     let handlers: Value = serde_json::from_str(variable(&result, "ISTHMUS_PROBES").unwrap()).unwrap();
     assert_eq!(
         handlers["/app-health/app/poststartz"],
-        json!({ "httpGet": { "port": 8080, "scheme": "HTTPS" }, "timeoutSeconds": i32::MAX, "hook": "postStart" })
+        json!({
+            "httpGet": { "port": 8080, "scheme": "HTTPS", "httpHeaders": headers },
+            "timeoutSeconds": i32::MAX,
+            "hook": "postStart",
+        })
     );
     pod["metadata"] = json!({ "annotations": { "sidecar.istio.io/rewriteAppHTTPProbers": "false" } });
     assert_eq!(injected(&pod).pod["spec"]["containers"], pod["spec"]["containers"]);
