@@ -18,11 +18,13 @@
 //! | `diagnostics` | `log-level`, `bug-report` and `link test` |
 //! | `status`, `node`, `inject` | `status` on Kubernetes, `node` and `inject` |
 //! | `version` | the versions of this program and of a mesh |
+//! | `author` | the user of a command, and the login that proves that user |
 //! | `shutdown` | the signals that end a command |
 
 #![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
 
 mod address;
+mod author;
 mod dashboard;
 mod diagnostics;
 mod dispatch;
@@ -42,6 +44,7 @@ mod machine;
 mod members;
 mod node;
 mod rollout;
+mod rotate_key;
 mod shutdown;
 mod status;
 mod switchover;

@@ -2,13 +2,11 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`author`] | the author that an operation records |
 //! | [`batch`] | starts the operations of one command together |
 //! | [`select_control`] | selects the control plane that starts an operation |
 //! | [`mod@cancel`] | cancels an operation in the cluster that started it, or in an administering cluster |
 //! | [`text`] | what is printed after each |
 
-mod author;
 mod batch;
 mod cancel;
 mod cancellation;
@@ -26,6 +24,7 @@ use isthmus_mesh::statement::operation::{Action, DEFAULT_DURATION};
 use isthmus_output::{stdout, table, time_format};
 use serde::Serialize;
 
+use crate::author;
 pub use author::{current_user, send as send_with_login};
 pub use batch::{Batch, StartedOperation};
 pub use cancel::{cancel, cancel_by_name};

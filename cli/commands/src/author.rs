@@ -28,7 +28,7 @@ pub fn current_user() -> String {
     users::host_name().map_or(user.clone(), |host| format!("{user}@{host}"))
 }
 
-/// Sends a request that starts or cancels an operation, with a login of its own. If the user cannot log in, control
+/// Sends a request that changes something, with a login of its own. If the user cannot log in, control
 /// decides whether it accepts the request.
 pub async fn send(
     control: &ControlPlane,
