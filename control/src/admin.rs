@@ -1,5 +1,7 @@
 //! The `/api/*` routes of control's admin port. They return JSON for the CLI and the dashboard.
 
+pub(crate) mod federation_key;
+pub(crate) mod host_network;
 mod switchovers;
 pub(crate) mod trust;
 

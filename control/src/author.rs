@@ -61,7 +61,7 @@ fn describe(user: &str, claimed: &str, host: Option<&str>) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use axum::{Json, Router, http::Request};
     use isthmus_kubernetes::ApiServerConfig;
     use isthmus_runtime::{drain::Drain, http1, listen};
@@ -77,11 +77,13 @@ mod tests {
         assert_eq!(author("ann@bank.example"), "ann (unverified: ann@bank.example)");
     }
 
-    /// Starts an API server that knows the token `good`, which is that of ann. She may not rotate roots.
-    async fn api_server(drain: &Drain) -> Access {
+    /// Starts an API server that knows the token `good`, which is that of ann. She may not rotate roots, nor use the
+    /// pod `closed`.
+    pub(crate) async fn api_server(drain: &Drain) -> Access {
         let review = async |Json(mut review): Json<Value>| {
             let is_known = review["spec"]["token"] == "good";
-            let is_allowed = review["spec"]["resourceAttributes"]["subresource"] != "rotate";
+            let wanted = &review["spec"]["resourceAttributes"];
+            let is_allowed = wanted["subresource"] != "rotate" && wanted["name"] != "closed";
             review["status"] =
                 json!({ "authenticated": is_known, "user": { "username": "ann" }, "allowed": is_allowed });
             Json(review)

@@ -34,7 +34,7 @@ use crate::{
     config::{Config, ObjectSource},
     dashboard::Dashboard,
     error::Error,
-    federation::known_members::KeyStore,
+    federation::{key_rotation::KeyRotation, known_members::KeyStore},
     feed,
     kubernetes::{Kubernetes, Observability},
     metrics::{Metrics, catalog},
@@ -85,6 +85,8 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
     let (reconciler, active_state, exchange) = startup.start_tasks(cluster.as_ref(), &mut tasks).await?;
     let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
+    let key_rotation = KeyRotation::new(config.common.cluster.clone(), key_store.clone(), exchange.clone());
+    tasks.spawn(key_rotation.clone().run(drain.clone()));
     tasks.spawn(key_store.record_members(exchange.clone(), drain.clone()));
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));
     let events = cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain)));
@@ -96,16 +98,19 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let options =
         ca::Options { source: plugin_source, shared_secret: cluster.as_ref().map(Kubernetes::shared_secret), events };
     let admin = admin.router(revocations.router());
+    let revocation_problems = revocations.watch_problems();
     tasks.spawn(revocations.run(options.clone(), reconciler.clone(), drain.clone()));
     let (roots, ca_status, trust) = authority.start_sync(&config, options, reconciler.clone(), (&mut tasks, &drain));
     let observed =
-        observe::Authority::new(&config, authority.ca(), trust.clone(), ca_status.clone(), certificates.clone());
+        observe::Authority::new(&config, authority.ca(), trust.clone(), ca_status.clone(), certificates.clone())
+            .with_revocation_problems(revocation_problems);
     let observer =
         Observer::start(&config, (reconciler.clone(), exchange.clone()), observed, history, (&mut tasks, &drain));
     let questions = catalog::READINESS_QUESTIONS.register(&registry)?;
     tasks.spawn(observer.clone().rehearse(exchange.clone(), questions, drain.clone()));
     let admin = admin.metrics(observer.clone());
     let authors = Authors::new(&config, cluster.as_ref().map(Kubernetes::client));
+    let admin = admin::host_network::guard(admin, &config.common, Arc::clone(&authors.access));
     let dashboard =
         Dashboard { observer, reconciler: reconciler.clone(), exchange, access: Arc::clone(&authors.access) };
     let admin = admin.router(dashboard.start(&config, (&authority, &certificates), (&mut tasks, &drain))?);
@@ -130,6 +135,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     };
     let admin =
         admin.router(admin::router(reconciler, authors.clone())).router(admin::ca_router(ca_status)).config_dump(dump);
+    let admin = admin.router(admin::federation_key::router(key_rotation, authors.clone()));
     let admin = admin.router(admin::trust::router(trust, authors));
     tasks.spawn(admin.serve(registry, readiness, drain.clone()));
     tracing::info!(cluster = %config.common.cluster, address = %config.common.address, "control runs");

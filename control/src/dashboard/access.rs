@@ -96,6 +96,13 @@ impl Access {
         }
     }
 
+    /// Checks that the user of a request may forward the ports of a pod of the mesh.
+    pub(crate) async fn authorize_forwarding(&self, request: &Parts, pod: &str) -> Result<(), Refusal> {
+        let Self::Kubernetes(api_server) = self else { return Ok(()) };
+        let login = api_server.authenticate(request).await?;
+        api_server.authorize_forwarding(&login.user, pod).await
+    }
+
     /// Checks that a user may do an action, such as `drain`, now.
     pub(super) async fn authorize(&self, user: &User, action: &str) -> Result<(), Refusal> {
         match self {

@@ -11,7 +11,7 @@ mod socket;
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -76,6 +76,7 @@ pub struct AdminError {
 }
 
 type Dump = Arc<dyn Fn() -> serde_json::Value + Send + Sync>;
+type Guard = Box<dyn FnOnce(Router) -> Router + Send + Sync>;
 
 /// Set in every container of a Kubernetes cluster.
 const KUBERNETES_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
@@ -96,6 +97,7 @@ pub struct Admin {
     routes: Router,
     command_routes: Router,
     commands: Commands,
+    guard: Guard,
     health: Router,
     dump: Option<Dump>,
     certificates: Certificates,
@@ -170,6 +172,7 @@ impl Admin {
             routes: Router::new(),
             command_routes: Router::new(),
             commands: Commands::Tcp,
+            guard: Box::new(|routes| routes),
             health: Router::new(),
             dump: None,
             certificates: Certificates::default(),
@@ -197,6 +200,13 @@ impl Admin {
     #[must_use]
     pub fn commands(mut self, routes: Router) -> Self {
         self.command_routes = self.command_routes.merge(routes);
+        self
+    }
+
+    /// Puts a layer around all routes of the admin port, including those that every role has.
+    #[must_use]
+    pub fn guard(mut self, guard: impl FnOnce(Router) -> Router + Send + Sync + 'static) -> Self {
+        self.guard = Box::new(guard);
         self
     }
 
@@ -243,7 +253,7 @@ impl Admin {
         self
     }
 
-    /// Serves metrics and health on `localhost` too. It is for a pod, whose loopback addresses are its own.
+    /// Serves all ports on `localhost` too. It is for a pod, whose loopback addresses are its own.
     #[must_use]
     pub fn also_on_loopback(mut self) -> Self {
         self.is_also_on_loopback = true;
@@ -291,18 +301,20 @@ impl Admin {
                 metrics = metrics.merge(health.clone()).merge(istio.agent_routes());
             }
             let health = health.merge(self.health);
-            if self.is_also_on_loopback {
-                let [_, on_metrics, on_health] = &self.listeners;
-                serve_on_loopback(on_metrics, &metrics, &drain);
-                serve_on_loopback(on_health, &health, &drain);
-                self.own_metrics.iter().for_each(|listener| serve_on_loopback(listener, &own, &drain));
-            }
             if let Some(dump) = self.dump {
                 admin = admin.route("/config_dump", get(move || std::future::ready(Json(dump()))));
             }
             let certificates = self.certificates;
             admin = admin.route("/certificates", get(move || std::future::ready(Json(certificates.rows()))));
             let (on_tcp, on_socket) = divide(admin.merge(self.routes), self.command_routes, self.commands);
+            let on_tcp = (self.guard)(on_tcp).layer(middleware::from_fn(refuse_web_pages));
+            if self.is_also_on_loopback {
+                let [on_admin, on_metrics, on_health] = &self.listeners;
+                serve_on_loopback(on_admin, &on_tcp, &drain);
+                serve_on_loopback(on_metrics, &metrics, &drain);
+                serve_on_loopback(on_health, &health, &drain);
+                self.own_metrics.iter().for_each(|listener| serve_on_loopback(listener, &own, &drain));
+            }
             let socket_drain = drain.clone();
             let serve_socket = async move {
                 if let Some((listener, routes)) = on_socket {
@@ -316,7 +328,7 @@ impl Admin {
             };
             let [on_admin, on_metrics, on_health] = self.listeners;
             tokio::join!(
-                http1::serve(on_admin, on_tcp.layer(middleware::from_fn(refuse_web_pages)), drain.clone()),
+                http1::serve(on_admin, on_tcp, drain.clone()),
                 http1::serve(on_metrics, metrics, drain.clone()),
                 http1::serve(on_health, health, drain.clone()),
                 serve_own,
@@ -329,12 +341,10 @@ impl Admin {
 /// Serves the port of a listener on the loopback addresses of both families, because `localhost` may be either.
 fn serve_on_loopback(listener: &TcpListener, routes: &Router, drain: &Drain) {
     let Ok(bound) = listener.local_addr() else { return };
-    for address in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
+    for address in listen::loopbacks().into_iter().filter(|address| *address != bound.ip()) {
         match listen::tcp(SocketAddr::new(address, bound.port())) {
             Ok(listener) => drop(tokio::spawn(http1::serve(listener, routes.clone(), drain.clone()))),
-            // Many pods have no IPv6.
-            Err(error) if address.is_ipv6() => tracing::debug!(%error, "a port is not served on IPv6 loopback"),
-            Err(error) => tracing::warn!(%error, "a port is served on the pod's address only"),
+            Err(error) => tracing::warn!(%error, "a port is not served on every loopback address"),
         }
     }
 }

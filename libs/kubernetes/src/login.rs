@@ -135,6 +135,27 @@ pub async fn is_allowed(client: &Client, user: &UserInfo, verb: &str, resource: 
     Ok(access_review::is_allowed(client.clone(), user.clone(), request).await? == Some(true))
 }
 
+/// Returns true if a user may forward the ports of a pod.
+///
+/// # Errors
+/// [`LoginError::ApiServer`].
+pub async fn may_forward_ports(
+    client: &Client,
+    user: &UserInfo,
+    namespace: &str,
+    pod: &str,
+) -> Result<bool, LoginError> {
+    let request = ResourceAttributes {
+        verb: Some("create".into()),
+        resource: Some("pods".into()),
+        subresource: Some("portforward".into()),
+        namespace: Some(namespace.into()),
+        name: Some(pod.into()),
+        ..ResourceAttributes::default()
+    };
+    Ok(access_review::is_allowed(client.clone(), user.clone(), request).await? == Some(true))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -2,7 +2,7 @@
 
 import json
 
-from kube import Cluster, Json, eventually
+from kube import BED, Cluster, Failed, Json, eventually, run
 from mesh import SYSTEM, Mesh
 
 from stories.dashboard import expect
@@ -111,6 +111,19 @@ def private_control_plane(mesh: Mesh) -> None:
     # Each replica needs a node of its own.
     change(mesh, mesh.third, {"control.hostNetwork": True, "control.replicas": 1, "control.webhookPort": 9443})
     passes_check(mesh, mesh.third)
+    commands_need_login(mesh, mesh.third)
     change(mesh, mesh.third, dict.fromkeys(["control.hostNetwork", "control.replicas", "control.webhookPort"]))
     for cluster in [mesh.first, mesh.third]:
         passes_check(mesh, cluster)
+
+
+def commands_need_login(mesh: Mesh, cluster: Cluster) -> None:
+    """Control in the network of its node obeys the user of `isthmus`, and no other process of that node."""
+    mesh.isthmus(cluster, "log-level", "control", "--reset")
+    if not cluster.is_on_test_bed:
+        return
+    node = cluster.pods(SYSTEM, "app.kubernetes.io/component=control")[0]["spec"]["nodeName"].rpartition("-")[2]
+    for path in ["drain", "logging?level=info", "api/verbs"]:
+        answer = run([BED / "exec", cluster.name, node, "curl", "-sS", "--noproxy", "*", "-X", "POST", f"127.0.0.1:15000/{path}"])
+        if "need a login" not in answer:
+            raise Failed(f"a process of the node has sent /{path}: {answer}")

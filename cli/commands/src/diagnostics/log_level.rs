@@ -2,7 +2,9 @@
 
 use anyhow::{Result, bail};
 use futures_util::{StreamExt, stream};
-use isthmus_access::target::MeshTarget;
+use http::Method;
+use isthmus_access::target::{ControlPlane, MeshTarget};
+use isthmus_api::LOGIN_REQUIRED;
 use isthmus_args::LogLevelArgs;
 use isthmus_client::admin;
 use isthmus_output::{
@@ -11,7 +13,8 @@ use isthmus_output::{
 };
 use serde_json::{Value, json};
 
-use super::components::{CONCURRENCY, Component, Inventory, NODE_PROXY, TIMEOUT, nodes};
+use super::components::{CONCURRENCY, Component, Inventory, NODE_PROXY, Place, TIMEOUT, nodes};
+use crate::author;
 
 const COLUMNS: [Column; 4] = [
     ("CLUSTER", |row| field(row, "cluster")),
@@ -60,12 +63,22 @@ fn error_of(row: &Value) -> Option<&str> {
 async fn request(component: &Component, args: &LogLevelArgs) -> Result<Value> {
     let port = component.admin().await?;
     let address = port.address;
-    match &args.level {
+    let (method, path) = match &args.level {
         Some(level) => {
             let seconds = args.duration.map(|duration| format!("&seconds={}", duration.as_secs())).unwrap_or_default();
-            admin::post_json(address, &format!("/logging?level={level}{seconds}"), &Value::Null, TIMEOUT).await
+            (Method::POST, format!("/logging?level={level}{seconds}"))
         }
-        None if args.reset => admin::delete_json(address, "/logging", &Value::Null, TIMEOUT).await,
-        None => admin::get_json(address, "/logging").await,
+        None if args.reset => (Method::DELETE, "/logging".to_owned()),
+        None => return admin::get_json(address, "/logging").await,
+    };
+    let request = admin::json_request(method.clone(), address, &path, &Value::Null)?;
+    match (admin::send_to_admin(address, request, TIMEOUT).await, &component.place) {
+        // Only control in the network of its node asks for a login.
+        (Err(refusal), Place::Pod { client, .. }) if refusal.to_string().starts_with(LOGIN_REQUIRED) => {
+            let cluster = component.cluster.clone();
+            let control = ControlPlane { cluster, admin_address: address, api_server: Some(client.clone()) };
+            author::send(&control, method, &path, &Value::Null, TIMEOUT).await
+        }
+        (response, _) => response,
     }
 }

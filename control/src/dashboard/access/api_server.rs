@@ -11,6 +11,7 @@ use isthmus_kubernetes::{
     Client,
     login::{self, LoginError, UserInfo},
 };
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -127,6 +128,14 @@ impl ApiServer {
 
     pub(super) async fn authorize(&self, user: &UserInfo, action: &str) -> Result<(), Refusal> {
         in_time(self.review(user, "create", &format!("dashboard/{action}"), "operator")).await?
+    }
+
+    pub(super) async fn authorize_forwarding(&self, user: &UserInfo, pod: &str) -> Result<(), Refusal> {
+        if in_time(login::may_forward_ports(&self.client, user, SYSTEM_NAMESPACE, pod)).await? {
+            return Ok(());
+        }
+        let name = user.username.as_deref().unwrap_or_default();
+        Err(Refusal::forbidden(format!("{name} may not create pods/portforward in {SYSTEM_NAMESPACE}")))
     }
 
     async fn review(

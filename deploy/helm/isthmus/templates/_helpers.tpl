@@ -216,6 +216,7 @@ env:
   {{- end }}
   {{- if eq .component "control" }}
   - {name: ISTHMUS_IMAGE, valueFrom: {configMapKeyRef: {name: isthmus, key: image}}}
+  - {name: NODE_IPS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}
   {{- end }}
   {{- if or .proxy (eq .component "node") (eq .component "gateway") $isNodeProxy }}
   - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
