@@ -59,7 +59,8 @@ async fn wait_until_open(gate: &Gate, is_ambient: bool) {
             report_at += REPORT_INTERVAL;
             stdout::write_line(format!(
                 "waiting for the node agent to capture this pod's traffic{and_proxy}, for {} s; is a pod of the \
-                 DaemonSet isthmus-node ready on this node? `isthmus check` and the Events of this pod name the cause",
+                 DaemonSet isthmus-node ready on this node? `isthmus check` and the Events of this pod name the cause. \
+                 If the agent was removed, delete this pod",
                 began.elapsed().as_secs()
             ));
         }

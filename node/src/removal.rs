@@ -4,15 +4,21 @@
 //! SIGTERM looks the same in both, and no hook runs for a rollback, a prune or a deleted namespace. But each of these deletes
 //! the agent's other objects too, or the namespace, so a terminating agent without a successor asks for those. Only an answer
 //! counts: silence is an outage.
+//!
+//! The gate of an ambient pod asks too. Whoever can forge the answers of DNS must not be able to open it, so it also needs the
+//! word of the API server or of the kubelet.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use hickory_resolver::{ResolverBuilder, TokioResolver};
 use isthmus_kubernetes::{
     ApiServerConfig,
     kubectl::{dynamic::DynamicClient, reference::Reference},
 };
-use isthmus_mesh::name::{ClusterDomain, SYSTEM_NAMESPACE};
+use isthmus_mesh::{
+    model::node_pod::{GATE_DIRECTORY, GATE_ROOTS_FILE},
+    name::{ClusterDomain, SYSTEM_NAMESPACE},
+};
 use isthmus_runtime::{drain::Drain, logs::OnChange};
 use serde_json::Value;
 use tokio::{
@@ -31,6 +37,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a gate sees no Service before it gives up. It is twice the time for which CoreDNS caches that a name is missing.
 const ABSENCE: Duration = Duration::from_secs(60);
 
+/// An object if it exists, or the HTTP status of an error.
+type Response = Result<Option<Value>, Option<u16>>;
+
 /// What the API server answers when the agent reads its namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
@@ -43,8 +52,7 @@ enum Answer {
 }
 
 impl Answer {
-    /// Reads a namespace, or the HTTP status of an error.
-    fn of(response: Result<Option<Value>, Option<u16>>) -> Self {
+    fn of(response: Response) -> Self {
         match response {
             Ok(Some(namespace)) if namespace.pointer("/metadata/deletionTimestamp").is_some() => Self::Deleted,
             Ok(Some(_)) => Self::Exists,
@@ -67,7 +75,7 @@ pub(crate) async fn watch(drain: Drain, generations: Directory, inputs: mpsc::Se
     let mut pause = Duration::ZERO;
     loop {
         if !generations.describe_all(&[]).await.iter().any(|other| other.stays()) {
-            let answer = timeout(TIMEOUT, ask_api_server()).await.unwrap_or(Answer::Silence);
+            let answer = Answer::of(read(Reference::cluster_scoped("v1", "Namespace", SYSTEM_NAMESPACE)).await);
             if answer.is_removal(is_service_gone()).await {
                 break;
             }
@@ -87,7 +95,27 @@ pub(crate) async fn watch(drain: Drain, generations: Directory, inputs: mpsc::Se
 /// Returns when the cluster has had no node agent for a minute. An ambient pod keeps its gate after a removal, and that gate
 /// runs again with each new sandbox.
 pub async fn wait_until_agent_is_gone() {
-    wait_for_absence(is_service_gone).await;
+    wait_for_absence(is_removal_proven).await;
+}
+
+async fn is_removal_proven() -> bool {
+    // DNS comes first, so that gates which wait through an outage put no load on the API server.
+    if !is_service_gone().await {
+        return false;
+    }
+    let service = read(Reference::namespaced("v1", "Service", SYSTEM_NAMESPACE, SERVICE)).await;
+    let has_roots = Path::new(GATE_DIRECTORY).join(GATE_ROOTS_FILE).try_exists().unwrap_or(true);
+    confirms_removal(&service, has_roots)
+}
+
+fn confirms_removal(service: &Response, has_roots: bool) -> bool {
+    match service {
+        Ok(Some(_)) => false,
+        // The permission to read the Service is removed together with the Service.
+        Ok(None) | Err(Some(403)) => true,
+        // A NetworkPolicy may keep the pod from the API server. The kubelet still shows that the mesh was uninstalled.
+        Err(_) => !has_roots,
+    }
 }
 
 async fn wait_for_absence<F: Future<Output = bool>>(mut is_gone: impl FnMut() -> F) {
@@ -100,11 +128,12 @@ async fn wait_for_absence<F: Future<Output = bool>>(mut is_gone: impl FnMut() ->
     }
 }
 
-async fn ask_api_server() -> Answer {
-    let Ok(client) = ApiServerConfig::default().client().await else { return Answer::Silence };
-    let namespace = Reference::cluster_scoped("v1", "Namespace", SYSTEM_NAMESPACE);
-    let objects = DynamicClient::new(client, SERVICE);
-    Answer::of(objects.find(&namespace).await.map_err(|error| error.code))
+async fn read(object: Reference) -> Response {
+    let request = async {
+        let Ok(client) = ApiServerConfig::default().client().await else { return Err(None) };
+        DynamicClient::new(client, SERVICE).find(&object).await.map_err(|error| error.code)
+    };
+    timeout(TIMEOUT, request).await.unwrap_or(Err(None))
 }
 
 async fn is_service_gone() -> bool {
@@ -148,5 +177,19 @@ mod tests {
         let began = Instant::now();
         wait_for_absence(|| ready(began.elapsed().as_secs() != 55)).await;
         assert_eq!(began.elapsed().as_secs(), 115);
+    }
+
+    #[test]
+    fn a_gate_believes_the_api_server_and_without_an_answer_the_kubelet() {
+        for (service, with_roots, without_roots) in [
+            (Ok(Some(json!({}))), false, false),
+            (Ok(None), true, true),
+            (Err(Some(403)), true, true),
+            (Err(Some(401)), false, true),
+            (Err(None), false, true),
+        ] {
+            assert_eq!(confirms_removal(&service, true), with_roots, "{service:?}");
+            assert_eq!(confirms_removal(&service, false), without_roots, "{service:?}");
+        }
     }
 }

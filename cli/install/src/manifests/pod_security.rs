@@ -58,7 +58,11 @@ fn pods_meet_the_restricted_standard_with_read_only_root_filesystems() {
 fn the_node_agent_has_only_the_rights_that_it_needs() {
     let objects = added_by("node").unwrap();
     let subjects = objects.iter().filter_map(|object| object.document.get("subjects")?.as_array()).flatten();
-    assert_eq!(Vec::from_iter(subjects.map(|subject| &subject["name"])), ["control", "node"]);
+    assert_eq!(Vec::from_iter(subjects.map(|subject| &subject["name"])), ["control", "node", "system:serviceaccounts"]);
+    let of_gates = objects.iter().find(|object| object.matches("Role", "isthmus-wait")).unwrap();
+    let rule =
+        json!({ "apiGroups": [""], "resources": ["services"], "resourceNames": ["isthmus-node"], "verbs": ["get"] });
+    assert_eq!(of_gates.document["rules"], json!([rule]));
     let role = objects.iter().find(|object| object.matches("Role", "isthmus-node")).unwrap();
     let rule = json!({ "apiGroups": [""], "resources": ["namespaces"], "resourceNames": ["isthmus-system"], "verbs": ["get"] });
     assert_eq!(role.document["rules"], json!([rule]));

@@ -39,7 +39,32 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-node}
 subjects:
   - {kind: ServiceAccount, name: node, namespace: {{ include "isthmus.namespace" . }}}
 ---
-# Nobody connects to it. Its name in the cluster's DNS tells agents and gates that the agent is installed.
+# The gate of an ambient pod asks whether the Service below exists, before it lets the pod start outside the mesh.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: isthmus-wait
+  namespace: {{ include "isthmus.namespace" . }}
+  labels:
+    {{- include "isthmus.labels" $role | nindent 4 }}
+rules:
+  - apiGroups: [""]
+    resources: [services]
+    resourceNames: [isthmus-node]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: isthmus-wait
+  namespace: {{ include "isthmus.namespace" . }}
+  labels:
+    {{- include "isthmus.labels" $role | nindent 4 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-wait}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts"}
+---
+# Nobody connects to it. It tells agents and gates that the agent is installed.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,6 +1,7 @@
 //! The only addition to an ambient pod: the init container that holds its other containers until the node proxy serves it.
+//! Its volume lets it find out that the mesh was removed.
 
-use isthmus_mesh::model::node_pod::{AMBIENT_GATE_OPTION, GATE_COMMAND};
+use isthmus_mesh::model::node_pod::{AMBIENT_GATE_OPTION, GATE_COMMAND, GATE_DIRECTORY, GATE_ROOTS_FILE};
 use serde_json::{Value, json};
 
 use crate::{
@@ -12,13 +13,16 @@ use crate::{
     values::Values,
 };
 
+/// The volume that only the gate mounts.
+const VOLUME: &str = WAIT_CONTAINER;
+
 /// Makes the gate the first init container of a pod. A gate that the pod has is moved there, and keeps later changes by
 /// others, except that its resources follow those of the application.
 ///
 /// # Errors
 /// Returns the reason if another container has the gate's name. The pod stays as it is then.
 pub fn add_gate(pod: &mut Value, values: &Values) -> Result<(), String> {
-    let mut gate = match remove_gate(pod) {
+    let mut gate = match take_container(pod) {
         Some(existing) => existing,
         None => new_gate(Pod(pod), values)?,
     };
@@ -28,20 +32,39 @@ pub fn add_gate(pod: &mut Value, values: &Values) -> Result<(), String> {
     if let Some(containers) = pod.get_mut("spec").and_then(|spec| list_at(spec, "initContainers")) {
         containers.insert(0, gate);
     }
+    if let Some(volumes) = pod.get_mut("spec").and_then(|spec| list_at(spec, "volumes"))
+        && !volumes.iter().any(|volume| name(volume) == VOLUME)
+    {
+        volumes.push(volume());
+    }
     pull_secret::add(pod, &values.image_pull_secrets);
     Ok(())
 }
 
 /// Takes the gate of an ambient pod out of it, if it has one.
 pub fn remove_gate(pod: &mut Value) -> Option<Value> {
-    let index = position(pod)?;
-    let spec = pod.get_mut("spec")?.as_object_mut()?;
-    let containers = spec.get_mut("initContainers")?.as_array_mut()?;
-    let gate = containers.remove(index);
-    if containers.is_empty() {
-        spec.remove("initContainers");
+    let gate = take_container(pod)?;
+    let index = Pod(pod).volumes().position(|volume| name(volume) == VOLUME);
+    if let Some(index) = index {
+        take_item(pod, "volumes", index);
     }
     Some(gate)
+}
+
+fn take_container(pod: &mut Value) -> Option<Value> {
+    let index = position(pod)?;
+    take_item(pod, "initContainers", index)
+}
+
+/// Takes an item out of a list of the specification, and removes the list if nothing remains.
+fn take_item(pod: &mut Value, list: &str, index: usize) -> Option<Value> {
+    let spec = pod.get_mut("spec")?.as_object_mut()?;
+    let items = spec.get_mut(list)?.as_array_mut()?;
+    let item = items.remove(index);
+    if items.is_empty() {
+        spec.remove(list);
+    }
+    Some(item)
 }
 
 /// Returns the index of the gate among the init containers.
@@ -64,6 +87,19 @@ fn new_gate(pod: Pod<'_>, values: &Values) -> Result<Value, String> {
         "imagePullPolicy": values.image_pull_policy,
         "args": arguments(),
         "securityContext": security_context(None),
+        "volumeMounts": [{ "name": VOLUME, "mountPath": GATE_DIRECTORY, "readOnly": true }],
         "terminationMessagePolicy": "FallbackToLogsOnError",
     }))
+}
+
+/// Returns what Kubernetes gives a pod with `automountServiceAccountToken`, and the roots of the mesh while they exist.
+fn volume() -> Value {
+    let roots = json!([{ "key": "roots.pem", "path": GATE_ROOTS_FILE }]);
+    let sources = json!([
+        { "serviceAccountToken": { "path": "token" } },
+        { "configMap": { "name": "kube-root-ca.crt", "items": [{ "key": "ca.crt", "path": "ca.crt" }] } },
+        { "downwardAPI": { "items": [{ "path": "namespace", "fieldRef": { "fieldPath": "metadata.namespace" } }] } },
+        { "configMap": { "name": "isthmus-roots", "items": roots, "optional": true } },
+    ]);
+    json!({ "name": VOLUME, "projected": { "sources": sources } })
 }

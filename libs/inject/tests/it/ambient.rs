@@ -179,6 +179,11 @@ fn the_gate_is_added_once_stays_first_and_gives_way_to_a_sidecar() {
     let gate = gated["spec"]["initContainers"][0].clone();
     assert_eq!(gate["args"], json!(["wait", "--ambient"]));
     assert_eq!(gate["securityContext"]["runAsUser"], 1337);
+    assert_eq!(gate["volumeMounts"][0]["name"], gated["spec"]["volumes"][0]["name"]);
+    assert_eq!(gated["spec"]["containers"], bare["spec"]["containers"], "the application gets no token");
+    let mut again = gated.clone();
+    add_gate(&mut again, &values()).unwrap();
+    assert_eq!(again, gated);
     assert!(Profile::from_pod(Pod(&gated)).has_gate);
     assert_eq!(inject(&gated, &values()), inject(&bare, &values()));
 

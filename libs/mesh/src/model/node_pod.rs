@@ -16,6 +16,10 @@ pub const GATE_CONTAINER: &str = "isthmus-wait";
 pub const GATE_COMMAND: &str = "wait";
 /// The second and last argument of the gate of a pod without a sidecar. That pod's annotations say what is captured.
 pub const AMBIENT_GATE_OPTION: &str = "--ambient";
+/// Where the gate of such a pod has its credentials for the API server. Clients of Kubernetes look there.
+pub const GATE_DIRECTORY: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The file in that directory that the kubelet provides for as long as the pod's namespace has the roots of the mesh.
+pub const GATE_ROOTS_FILE: &str = "isthmus-roots.pem";
 /// A replica of control that has this label with the value `true` makes all pods leave ambient mode.
 pub const UNINSTALLING_LABEL: &str = "isthmus.dev/uninstalling";
 /// The service account of the node agents and node proxies, in the system namespace.
