@@ -59,9 +59,16 @@ fn with_runtime(mut config: CniConfig, toml: &str) -> CniConfig {
     config
 }
 
-/// Returns the first path that one of the keys has. No other table of either runtime has these keys.
+/// Returns the first path that one of the keys has.
 fn first_path(toml: &str, keys: &[&str]) -> Option<PathBuf> {
-    let code = toml.lines().filter_map(|line| line.split('#').next());
+    // The image verifier of containerd has a `bin_dir` too. No other table of either runtime has these keys.
+    let mut is_of_verifier = false;
+    let code = toml.lines().filter_map(|line| line.split('#').next()).filter(|line| {
+        if line.trim_start().starts_with('[') {
+            is_of_verifier = line.contains("image-verifier");
+        }
+        !is_of_verifier
+    });
     let is_separator = |letter: char| letter.is_whitespace() || "=[],\"'".contains(letter);
     let words: Vec<_> = code.flat_map(|line| line.split(is_separator)).filter(|word| !word.is_empty()).collect();
     words.windows(2).find_map(|pair| match pair {
@@ -80,6 +87,7 @@ mod tests {
             ("# bin_dir = \"/a\"\nconf_dir = \"\"", "/opt/cni/bin", "/etc/cni/net.d"),
             ("[plugins.cri.cni]\n bin_dir = \"/home/kubernetes/bin\"", "/home/kubernetes/bin", "/etc/cni/net.d"),
             ("bin_dir = ''\nbin_dirs = ['/k3s/cni']\nconf_dir='/k3s/net.d'", "/k3s/cni", "/k3s/net.d"),
+            ("[a.image-verifier.v1]\nbin_dir = '/a'\n[cri.cni]\nconf_dir = '/b'", "/opt/cni/bin", "/b"),
             ("network_dir = \"/net.d/\"\nplugin_dirs = [\n  \"/a\",\n  \"/b\",\n]", "/a", "/net.d"),
         ] {
             let found = with_runtime(CniConfig::default(), toml);
