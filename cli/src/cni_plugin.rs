@@ -17,6 +17,6 @@ pub fn run() -> Result<()> {
         let _ = writeln!(io::stderr(), "isthmus-cni: {warning}");
     }
     output.result.map_or(Ok(()), |result| writeln!(io::stdout(), "{result}")).context("cannot write the result")?;
-    ensure!(!is_error, "the pod is held");
+    ensure!(!is_error, "the call has failed; its result has the reason");
     Ok(())
 }

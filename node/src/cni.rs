@@ -8,12 +8,14 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`plugin`] | what the runtime runs |
+//! | `delegation` | runs the node's other plugins, where the plugin cannot be chained to them |
 //! | `request`, `server` | the plugin's message to the agent; the agent's socket |
 //! | `installer` | keeps the plugin installed while it is wanted and works |
 //! | `directories`, `trial` | finds the directories of the runtime; runs the plugin as the runtime would |
 //! | `program`, `conflist` | copies the program to the node; edits the node's CNI configuration |
 
 mod conflist;
+mod delegation;
 mod directories;
 mod installer;
 pub mod plugin;
@@ -26,3 +28,5 @@ pub(crate) use self::installer::Installer;
 
 /// The name of the plugin: of its file, and of its `type` in the configuration.
 const NAME: &str = "isthmus-cni";
+/// The versions of the specification that have chains of plugins.
+const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];

@@ -3,6 +3,9 @@
 //!
 //! Many network plugins write their file anew at each boot, just when held pods need the entry. So a node with such pods also
 //! gets a copy of the configuration that sorts first. So does a node with a `.conf`, which has no list of plugins.
+//!
+//! The installers of Multus and of other meshes would take that copy for the original. They overlook files that end in `.json`,
+//! which runtimes load too. Such a file has only one plugin, so the plugin then *wraps* the original, and runs its plugins itself.
 
 use std::{
     fs,
@@ -10,14 +13,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{NAME, plugin::VERSIONS};
+use super::{NAME, VERSIONS};
 
 /// The extensions of the files that runtimes load.
 const EXTENSIONS: [&str; 3] = ["conf", "conflist", "json"];
 /// The copy.
-pub(super) const OWN_FILE: &str = "00-isthmus.conflist";
+const COPY: &str = "00-isthmus.conflist";
+/// The wrapper. It must sort before the copy, or an agent of release 0.4 would copy it, and lose the network's plugins.
+const WRAPPER: &str = "0-isthmus.json";
+/// The files that belong to the agent.
+pub(super) const OWN_FILES: [&str; 2] = [COPY, WRAPPER];
 /// The installers of these plugins work on the first file, and would take the copy for the original.
 const READERS_OF_FIRST_FILE: [&str; 4] = ["multus", "multus-shim", "istio-cni", "linkerd-cni"];
 
@@ -37,20 +44,20 @@ pub(super) enum ConflistError {
 }
 
 /// Makes the plugin part of the configuration that the runtime uses, which is the first by name. Returns true if it was
-/// missing.
-pub(super) fn add(directory: &Path, entry: &Value, has_held_pods: bool) -> Result<bool, ConflistError> {
-    let result = add_to_both(directory, entry, has_held_pods);
+/// missing. `on_node` is the path under which the node knows the directory.
+pub(super) fn add(directory: &Path, on_node: &Path, entry: &Value, has_held_pods: bool) -> Result<bool, ConflistError> {
+    let result = add_to_both(directory, on_node, entry, has_held_pods);
     match result {
         // The original may come back at any moment, without the entry.
         Err(ConflistError::Empty(_)) if has_held_pods => {}
         // The copy must not hide an original that cannot be copied.
-        Err(ConflistError::Empty(_) | ConflistError::NoChain(_)) => remove_copy(directory)?,
+        Err(ConflistError::Empty(_) | ConflistError::NoChain(_)) => remove_own(directory, &OWN_FILES)?,
         _ => {}
     }
     result
 }
 
-fn add_to_both(directory: &Path, entry: &Value, has_held_pods: bool) -> Result<bool, ConflistError> {
+fn add_to_both(directory: &Path, on_node: &Path, entry: &Value, has_held_pods: bool) -> Result<bool, ConflistError> {
     let original = first_file(directory)?;
     let append = |plugins: &mut Vec<Value>| {
         // Its position is left alone, because other plugins want to be last too, and would fight for it.
@@ -59,29 +66,61 @@ fn add_to_both(directory: &Path, entry: &Value, has_held_pods: bool) -> Result<b
             plugins.push(entry.clone());
         }
     };
-    let copy = directory.join(OWN_FILE);
+    let copy = directory.join(COPY);
     let mut wanted = read_chain(&original)?;
     let present = read_chain(&copy).ok();
     let is_shared = present.iter().chain([&wanted]).flat_map(names).any(|name| READERS_OF_FIRST_FILE.contains(&name));
-    if is_shared || copy > original || (is_list(&original) && !has_held_pods) {
-        remove_copy(directory)?;
+    // Multus deletes its file while it restarts, and must not find a copy when it is back.
+    let stays_wrapped = has_held_pods && directory.join(WRAPPER).exists();
+    let can_be_copied = !is_shared && !stays_wrapped && copy < original;
+    if has_held_pods && !can_be_copied {
+        let is_new = write_own(&directory.join(WRAPPER), &original, &wrapper(&wanted, entry, on_node))?;
+        remove_own(directory, &[COPY])?;
+        return Ok(is_new);
+    }
+    if !can_be_copied || (is_list(&original) && !has_held_pods) {
+        remove_own(directory, &OWN_FILES)?;
         return edit(&original, append);
     }
     if is_list(&original) {
         edit(&original, append)?;
     }
     wanted.get_mut("plugins").and_then(Value::as_array_mut).into_iter().for_each(append);
-    if present.as_ref() == Some(&wanted) {
+    let is_new = write_own(&copy, &original, &wanted)?;
+    remove_wrapper(directory)?;
+    Ok(is_new)
+}
+
+/// Returns the configuration with which the plugin stands for a whole chain.
+fn wrapper(chain: &Value, entry: &Value, on_node: &Path) -> Value {
+    // The runtime passes host ports and the like only to a plugin that asks for them.
+    let asked = plugins(chain).filter_map(|plugin| plugin.get("capabilities")?.as_object().cloned()).flatten();
+    let capabilities: Map<_, _> = asked.filter(|(_, is_on)| is_on.as_bool() == Some(true)).collect();
+    let mut fields = entry.as_object().cloned().unwrap_or_default();
+    fields.insert("cniVersion".into(), json!(chain.get("cniVersion")));
+    fields.insert("name".into(), json!(chain.get("name")));
+    fields.insert("capabilities".into(), capabilities.into());
+    fields.insert("wraps".into(), on_node.to_string_lossy().into());
+    fields.into()
+}
+
+/// Writes a file of the agent that takes the place of `original`. Returns true if it differed.
+fn write_own(path: &Path, original: &Path, content: &Value) -> Result<bool, ConflistError> {
+    if path > original {
+        return Err(ConflistError::NoChain(original.to_owned()));
+    }
+    let present = fs::read(path).ok().and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+    if present.as_ref() == Some(content) {
         return Ok(false);
     }
-    let failed = |cause| ConflistError::Io { path: copy.clone(), cause };
-    stage(&original, &wanted).map_err(failed)?.persist(&copy).map_err(|error| failed(error.error))?;
+    let failed = |cause| ConflistError::Io { path: path.to_owned(), cause };
+    stage(original, content).map_err(failed)?.persist(path).map_err(|error| failed(error.error))?;
     Ok(true)
 }
 
 /// Removes the plugin from all files, because another file may have been the first earlier.
 pub(super) fn remove(directory: &Path) -> Result<(), ConflistError> {
-    remove_copy(directory)?;
+    remove_own(directory, &OWN_FILES)?;
     let has_entry = |path: &PathBuf| fs::read_to_string(path).is_ok_and(|text| text.contains(NAME));
     let paths = files(directory)?.into_iter().filter(has_entry);
     let results = paths.map(|path| edit(&path, |plugins| plugins.retain(|one| !is_ours(one))));
@@ -89,14 +128,23 @@ pub(super) fn remove(directory: &Path) -> Result<(), ConflistError> {
     failures.into_iter().find(|error| !matches!(error, ConflistError::NoChain(_))).map_or(Ok(()), Err)
 }
 
-fn remove_copy(directory: &Path) -> Result<(), ConflistError> {
-    let path = directory.join(OWN_FILE);
-    if path.exists() { fs::remove_file(&path).map_err(|cause| ConflistError::Io { path, cause }) } else { Ok(()) }
+pub(super) fn remove_wrapper(directory: &Path) -> Result<(), ConflistError> {
+    remove_own(directory, &[WRAPPER])
 }
 
-/// Returns the names of the other plugins in the configuration that the runtime uses.
-pub(super) fn other_plugins(directory: &Path) -> Result<Vec<String>, ConflistError> {
-    Ok(names(&read_chain(&first_file(directory)?)?).filter(|name| *name != NAME).map(str::to_owned).collect())
+fn remove_own(directory: &Path, names: &[&str]) -> Result<(), ConflistError> {
+    let mut present = names.iter().map(|name| directory.join(name)).filter(|path| path.exists());
+    present.try_for_each(|path| fs::remove_file(&path).map_err(|cause| ConflistError::Io { path, cause }))
+}
+
+/// Returns the entries of the other plugins in the configuration of the node's network, each with the name of that network.
+pub(super) fn other_plugins(directory: &Path) -> Result<Vec<Value>, ConflistError> {
+    let chain = read_chain(&first_file(directory)?)?;
+    let mut others: Vec<_> = plugins(&chain).filter(|plugin| !is_ours(plugin)).cloned().collect();
+    for fields in others.iter_mut().filter_map(Value::as_object_mut) {
+        fields.insert("name".into(), json!(chain.get("name")));
+    }
+    Ok(others)
 }
 
 /// Reads a configuration in the form of a `.conflist`.
@@ -116,11 +164,15 @@ fn is_list(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "conflist")
 }
 
-fn names(chain: &Value) -> impl Iterator<Item = &str> {
-    chain.get("plugins").and_then(Value::as_array).into_iter().flatten().filter_map(name_of)
+fn plugins(chain: &Value) -> impl Iterator<Item = &Value> {
+    chain.get("plugins").and_then(Value::as_array).into_iter().flatten()
 }
 
-fn name_of(plugin: &Value) -> Option<&str> {
+fn names(chain: &Value) -> impl Iterator<Item = &str> {
+    plugins(chain).filter_map(name_of)
+}
+
+pub(super) fn name_of(plugin: &Value) -> Option<&str> {
     plugin.get("type")?.as_str()
 }
 
@@ -138,7 +190,7 @@ fn files(directory: &Path) -> Result<Vec<PathBuf>, ConflistError> {
     let is_loaded =
         |path: &PathBuf| path.extension().is_some_and(|found| EXTENSIONS.iter().any(|known| found == *known));
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).filter(is_loaded).collect();
-    paths.retain(|path| !path.ends_with(OWN_FILE));
+    paths.retain(|path| !OWN_FILES.iter().any(|name| path.ends_with(name)));
     paths.sort();
     Ok(paths)
 }
@@ -178,83 +230,4 @@ fn stage(original: &Path, content: &Value) -> io::Result<tempfile::NamedTempFile
 }
 
 #[cfg(test)]
-mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
-    use super::*;
-
-    const BRIDGE: &str = r#"{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "mtu": 1450}]}"#;
-
-    fn read(path: &Path) -> Value {
-        serde_json::from_slice(&fs::read(path).unwrap()).unwrap()
-    }
-
-    #[test]
-    fn held_pods_get_a_copy_that_follows_its_original() {
-        let directory = tempfile::tempdir().unwrap();
-        let add = |has_held_pods| add(directory.path(), &json!({"type": NAME}), has_held_pods);
-        let original = directory.path().join("10-pods.conflist");
-        let copy = directory.path().join(OWN_FILE);
-        for text in [BRIDGE.to_owned(), BRIDGE.replace("1450", "9000")] {
-            fs::write(&original, text).unwrap();
-            assert_eq!([add(true).unwrap(), add(true).unwrap()], [true, false]);
-            assert_eq!(read(&copy), read(&original));
-        }
-        assert!(add(false).is_ok() && !copy.exists());
-        add(true).unwrap();
-        fs::remove_file(&original).unwrap();
-        assert!(add(true).is_err() && copy.exists());
-        fs::write(&original, BRIDGE.replace("bridge", "multus")).unwrap();
-        assert!(add(true).is_ok() && !copy.exists());
-    }
-
-    #[test]
-    fn a_conf_is_converted_in_the_copy() {
-        let directory = tempfile::tempdir().unwrap();
-        let ptp = json!({"cniVersion": "0.3.1", "name": "pods", "type": "ptp"});
-        fs::write(directory.path().join("10-pods.conf"), ptp.to_string()).unwrap();
-        add(directory.path(), &json!({"type": NAME}), false).unwrap();
-        let expected = json!({"cniVersion": "0.3.1", "name": "pods", "plugins": [ptp, {"type": NAME}]});
-        assert_eq!(read(&directory.path().join(OWN_FILE)), expected);
-        remove(directory.path()).unwrap();
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
-    }
-
-    #[test]
-    fn the_entry_is_added_once_to_the_first_file_and_removed_from_all() {
-        let directory = tempfile::tempdir().unwrap();
-        let add = |socket: &str| add(directory.path(), &json!({"type": NAME, "socket": socket}), false).unwrap();
-        let pods = directory.path().join("10-pods.conflist");
-        fs::write(&pods, BRIDGE).unwrap();
-        fs::set_permissions(&pods, fs::Permissions::from_mode(0o644)).unwrap();
-        fs::write(directory.path().join("00-kubeconfig"), "").unwrap();
-        fs::write(directory.path().join("99-loopback.conf"), "{}").unwrap();
-        assert_eq!([add("/a"), add("/a"), add("/b")], [true, false, true]);
-        assert_eq!(read(&pods)["plugins"], json!([{"type": "bridge", "mtu": 1450}, {"type": NAME, "socket": "/b"}]));
-        assert_eq!(fs::metadata(&pods).unwrap().permissions().mode() & 0o777, 0o644);
-
-        let earlier = directory.path().join("05-other.conflist");
-        fs::write(&earlier, BRIDGE).unwrap();
-        assert!(add("/b"));
-        remove(directory.path()).unwrap();
-        for path in [pods, earlier] {
-            assert_eq!(read(&path), serde_json::from_str::<Value>(BRIDGE).unwrap());
-        }
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 4, "no temporary file stays");
-    }
-
-    #[test]
-    fn a_file_that_is_no_chain_or_half_written_or_a_link_stays_as_it_is() {
-        for (name, text) in
-            [("10.conf", r#"{"type": "bridge"}"#), ("10.conflist", r#"{"plugins": ["#), ("link", BRIDGE)]
-        {
-            let directory = tempfile::tempdir().unwrap();
-            let add = || add(directory.path(), &json!({"type": NAME}), true);
-            assert!(matches!(add(), Err(ConflistError::Empty(_))));
-            fs::write(directory.path().join(name), text).unwrap();
-            std::os::unix::fs::symlink(name, directory.path().join("20.conflist")).unwrap();
-            assert!(matches!(add(), Err(ConflistError::NoChain(_) | ConflistError::Invalid { .. })), "{name}");
-            assert_eq!(fs::read_to_string(directory.path().join(name)).unwrap(), text);
-        }
-    }
-}
+mod tests;

@@ -6,7 +6,7 @@
 
 use std::{
     fs, io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{
-    NAME, conflist,
+    NAME,
+    conflist::{self, ConflistError},
     directories::{self, Directory},
     program, trial,
 };
@@ -152,7 +153,7 @@ impl Installer {
             return Err(cause);
         }
         let entry = json!({ "type": NAME, "socket": self.config.socket, "held": HELD_DIRECTORY });
-        let added = conflist::add(&conf_dir.path(), &entry, self.host_root.has_held_pods());
+        let added = conflist::add(&conf_dir.path(), &conf_dir.name, &entry, self.host_root.has_held_pods());
         if added.map_err(|error| conf_dir.describe(&error))? {
             tracing::info!("added the plugin to the CNI configuration of the node");
         }
@@ -190,7 +191,8 @@ impl Installer {
     }
 
     fn has_own_file(&self) -> bool {
-        self.conf_dir().is_ok_and(|directory| directory.path().join(conflist::OWN_FILE).exists())
+        self.conf_dir()
+            .is_ok_and(|directory| conflist::OWN_FILES.iter().any(|name| directory.path().join(name).exists()))
     }
 
     /// Withdraws what must not outlast this agent. `successors` are the generations that stay, and `is_taken_over` is true if
@@ -203,6 +205,10 @@ impl Installer {
         let is_continued =
             successors.is_empty() || (is_found && newest.is_ok_and(|name| successors.contains(&name.as_str())));
         if is_continued && self.protects_held_pods() {
+            // A successor of release 0.4 would never remove the wrapper. A later release restores it within a second.
+            if !successors.is_empty() {
+                self.remove(conflist::remove_wrapper);
+            }
             return;
         }
         // A successor of release 0.3 would let the agent's own file go stale.
@@ -216,9 +222,13 @@ impl Installer {
     }
 
     fn withdraw(&self) {
+        self.remove(conflist::remove);
+    }
+
+    fn remove(&self, remove: fn(&Path) -> Result<(), ConflistError>) {
         // A directory that is missing has no entry.
         let Ok(directory) = self.conf_dir() else { return };
-        if let Err(error) = conflist::remove(&directory.path()) {
+        if let Err(error) = remove(&directory.path()) {
             tracing::warn!(error = directory.describe(&error), "the plugin stays in the CNI configuration of the node");
         }
     }
@@ -230,7 +240,8 @@ fn check_directory(bin_dir: &Directory, conf_dir: &Directory) -> Result<(), Stri
     if bin_dir.is_in_memory() && !conf_dir.is_in_memory() {
         return Err(format!("{name} is in memory, so a reboot would leave an entry without its program"));
     }
-    let chained = conflist::other_plugins(&conf_dir.path()).map_err(|error| conf_dir.describe(&error))?;
+    let plugins = conflist::other_plugins(&conf_dir.path()).map_err(|error| conf_dir.describe(&error))?;
+    let chained: Vec<_> = plugins.iter().filter_map(conflist::name_of).collect();
     // A plugin may be a symbolic link to a file of the node, which this container does not see.
     if chained.first().is_some_and(|main| bin_dir.path().join(main).symlink_metadata().is_ok()) {
         return Ok(());

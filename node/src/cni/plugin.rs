@@ -12,14 +12,14 @@ use std::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{NAME, request::Request};
+use super::{
+    NAME, VERSIONS,
+    delegation::{Delegation, try_again},
+    request::Request,
+};
 
-/// The versions of the specification that have chains of plugins.
-pub(super) const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 /// The longest wait for the agent. If the agent hangs, every pod of the node waits this long.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The error code "try again later".
-const TRY_AGAIN: u32 = 11;
 
 /// Returns true if the kernel has started this program as the interpreter of the plugin's file.
 #[must_use]
@@ -64,6 +64,8 @@ struct Configuration {
     socket: PathBuf,
     /// The directory with a file for each held pod.
     held: Option<PathBuf>,
+    /// The directory with the configuration whose plugins this plugin has to run first.
+    wraps: Option<PathBuf>,
 }
 
 impl Call {
@@ -81,7 +83,16 @@ impl Call {
     /// Answers the call. `input` has the configuration.
     pub fn answer(&self, input: impl Read) -> Output {
         // The runtime has parsed the same text, so it is valid. Otherwise there would be no result to pass on either.
-        let configuration: Configuration = serde_json::from_reader(input).unwrap_or_default();
+        let request: Value = serde_json::from_reader(input).unwrap_or_default();
+        let mut configuration = Configuration::deserialize(&request).unwrap_or_default();
+        if let Some(directory) = configuration.wraps.as_ref().filter(|_| self.command != "VERSION") {
+            let search_path = std::env::var_os("CNI_PATH").unwrap_or_default();
+            let delegation = Delegation { command: &self.command, search_path: &search_path, request: &request };
+            match delegation.run(directory) {
+                Ok(result) => configuration.prev_result = result,
+                Err(error) => return Output { result: Some(error), warning: None },
+            }
+        }
         let version = configuration.cni_version.as_deref().or(VERSIONS.last().copied());
         match self.command.as_str() {
             "VERSION" => {
@@ -92,8 +103,7 @@ impl Call {
                 if !matches!(answer, Ok(true)) && self.is_held(&configuration) {
                     let message = "the pod is in the mesh, and the node agent has not captured it yet; if the mesh was \
                                    removed, delete the pod";
-                    let error = json!({ "cniVersion": version, "code": TRY_AGAIN, "msg": message });
-                    return Output { result: Some(error), warning: None };
+                    return Output { result: Some(try_again(&request, message)), warning: None };
                 }
                 let warning = answer.err().map(|error| {
                     format!("the node agent did not answer ({error}); a pod of the mesh waits at its gate")

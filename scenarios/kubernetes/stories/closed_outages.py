@@ -166,10 +166,21 @@ def reboot(own: AmbientNamespace) -> None:
 
 def reboot_without_agent(own: AmbientNamespace) -> None:
     """The agent ends first, as in an orderly shutdown. It stays away until the pods that do not need it have started."""
+    with without_agent(own):
+        own.kubectl("delete", "events", "--field-selector=reason=FailedCreatePodSandBox")
+        reboot(own)
+        own.expect("the plugin refuses a sandbox to the pod without a gate", lambda: is_held(own, "echo-v1-labelled"), True)
+        own.kubectl("wait", "--for=condition=Ready", "pod/echo-v1-sidecar", f"--timeout={RECOVERY_SECONDS}s")
 
-    def is_refused() -> bool:
-        events = own.get("events", "--field-selector=reason=FailedCreatePodSandBox,involvedObject.name=echo-v1-labelled")
-        return any("isthmus-cni" in event["message"] for event in events["items"])
+
+def is_held(own: AmbientNamespace, pod: str) -> bool:
+    events = own.get("events", f"--field-selector=reason=FailedCreatePodSandBox,involvedObject.name={pod}")
+    return any("has not captured it yet" in event["message"] for event in events["items"])
+
+
+@contextlib.contextmanager
+def without_agent(own: AmbientNamespace) -> Iterator[None]:
+    """Leaves the server's node without an agent for the time of a `with` block."""
 
     def end_generations() -> bool:
         """Without a successor an agent serves for its whole grace period, unless its proxy has gone."""
@@ -180,7 +191,4 @@ def reboot_without_agent(own: AmbientNamespace) -> None:
 
     with own.server_node.agents_unscheduled():
         eventually("the agent has ended", end_generations, pause=3)
-        own.kubectl("delete", "events", "--field-selector=reason=FailedCreatePodSandBox")
-        reboot(own)
-        own.expect("the plugin refuses a sandbox to the pod without a gate", is_refused, True)
-        own.kubectl("wait", "--for=condition=Ready", "pod/echo-v1-sidecar", f"--timeout={RECOVERY_SECONDS}s")
+        yield
