@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::File,
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket},
+    net::{IpAddr, UdpSocket},
     sync::Arc,
 };
 
@@ -12,7 +12,7 @@ use isthmus_capture::{
     Options, Settings,
     ambient::{self, Rules},
 };
-use isthmus_mesh::{model::NodePod, ports};
+use isthmus_mesh::{family, model::NodePod, ports};
 
 use super::{
     connections::Connections,
@@ -125,8 +125,7 @@ fn rules_for(plan: &Plan, procfs: &Procfs) -> Result<Rules, CaptureError> {
 
 /// Returns the address from which the namespace of the calling thread reaches a destination. It sends nothing.
 fn source_for(destination: IpAddr) -> io::Result<IpAddr> {
-    let any = if destination.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0))?;
+    let socket = UdpSocket::bind((family::unspecified(destination), 0))?;
     socket.connect((destination, DISCARD_PORT))?;
     Ok(socket.local_addr()?.ip())
 }

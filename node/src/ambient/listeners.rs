@@ -2,12 +2,13 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, SocketAddr},
     os::fd::{AsFd, BorrowedFd, OwnedFd},
 };
 
 use isthmus_capture::ambient::ListenerPorts;
-use isthmus_mesh::ports;
+use isthmus_mesh::{family, ports};
+use isthmus_runtime::listen;
 use isthmus_wire::node::{Listener, SocketKind};
 use socket2::Socket;
 
@@ -42,12 +43,8 @@ impl Listeners {
     /// # Errors
     /// Those of [`Self::bind`].
     pub fn bind_at(inbound_port: u16, preferred: ListenerPorts) -> Result<Self, CaptureError> {
-        let mut everywhere = vec![IpAddr::from(Ipv4Addr::UNSPECIFIED)];
-        let mut loopback = vec![IpAddr::from(Ipv4Addr::LOCALHOST)];
-        if UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-            everywhere.push(Ipv6Addr::UNSPECIFIED.into());
-            loopback.push(Ipv6Addr::LOCALHOST.into());
-        }
+        let loopback = listen::loopbacks();
+        let everywhere: Vec<_> = loopback.iter().copied().map(family::unspecified).collect();
         // The fixed port comes first. Of two generations that try at once, only one gets it.
         let mut sockets = bind_all(&everywhere, &[Listener::Inbound], inbound_port).map_err(|error| {
             if is_in_use(&error) { CaptureError::InboundPortInUse } else { CaptureError::Listen(error) }
