@@ -34,7 +34,7 @@ def closed_mistakes(mesh: Mesh) -> None:
             own.expect("a new pod is refused", lambda: own.cluster.rejects(json.dumps(new), "ambiant"), True)
             expect_protected(own)
             label(own, "ambient")
-            for step in [debug_copy_starts, small_pod_keeps_its_class]:
+            for step in [debug_copy_starts, small_pod_keeps_its_class, waypoint_label_is_reported]:
                 with own.check(step.__name__):
                     step(own)
 
@@ -59,3 +59,8 @@ def small_pod_keeps_its_class(own: AmbientNamespace) -> None:
     amounts = {"cpu": "20m", "memory": "32Mi"}
     own.start(own.server_node.admissible(own.client("small", resources={"requests": amounts, "limits": amounts})))
     own.expect("the class", lambda: own.get("pod", "small")["status"]["qosClass"], "Guaranteed", 0)
+
+
+def waypoint_label_is_reported(own: AmbientNamespace) -> None:
+    own.kubectl("label", "pod", SERVER, "istio.io/use-waypoint=waypont")
+    own.expect("an Event names the waypoint", lambda: "waypont" in events(own, f"involvedObject.name={own.name}"), True)

@@ -43,7 +43,7 @@ use super::{
     shared_sources::{Outdated, SharedSources},
     splits::Splitter,
     telemetry,
-    waypoints::Waypoints,
+    waypoints::{PodLabels, Waypoints},
     workload_resources,
 };
 
@@ -72,6 +72,7 @@ pub struct Compilation {
     index: ServiceIndex,
     shared_objects: SharedObjects,
     waypoints: Waypoints,
+    pod_labels: PodLabels,
     security: security::Scopes,
     istio: IstioResources,
     telemetry_overlaps: telemetry::Overlaps,
@@ -158,6 +159,7 @@ impl Compilation {
         }
         outdated.extend(self.update_remotes(inputs, is_idle));
         let changes = self.workloads.update(inputs.workloads);
+        self.pod_labels.update(&changes);
         let workloads = self.update_workloads(&changes, &mut outdated);
         outdated.extend(changed_keys(&self.pins, inputs.pins, Vec::eq).into_iter().cloned());
         self.pins.clone_from(inputs.pins);
@@ -237,6 +239,7 @@ impl Compilation {
         findings.extend(script_references::check(&references, services, &self.workloads, &compiled.resources));
         findings.extend(self.entries.findings(&self.workloads));
         findings.extend(self.security.findings().chain(self.waypoints.findings()).cloned());
+        findings.extend(self.pod_labels.findings(&self.waypoints, objects));
         self.limits.complete(&mut findings);
         findings.sort();
         // A VirtualService with several hosts reports the same errors for each.

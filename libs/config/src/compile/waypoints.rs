@@ -10,6 +10,7 @@
 
 mod binding;
 mod guard;
+mod pod_labels;
 mod waypoint;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -20,6 +21,7 @@ use self::{binding::Binder, guard::Guards, waypoint::Attached};
 pub(crate) use self::{
     binding::{Binding, selector_of},
     guard::{are_of_namespace, restrict},
+    pod_labels::PodLabels,
     waypoint::{Subject, Waypoint},
 };
 use super::{

@@ -130,22 +130,8 @@ impl<'a> Binder<'a> {
         None
     }
 
-    /// Returns the waypoint that the labels of an object name. `None`: they name none.
     fn named_by(&self, labels: &Labels, namespace: &str) -> Option<Result<&'a Arc<Waypoint>, (Kind, String)>> {
-        let name = labels.get(USE_LABEL).filter(|name| name.as_str() != NONE)?;
-        let home = labels.get(NAMESPACE_LABEL).map_or(namespace, String::as_str);
-        let name = format!("{home:.63}/{name:.253}");
-        Some(match self.waypoints.get(&name) {
-            Some(waypoint) if waypoint.admits(namespace, self.labels_of(namespace)) => Ok(waypoint),
-            Some(_) => {
-                let remedy = format!("allow it in allowedRoutes of its {PROTOCOL} listener");
-                Err((Kind::Invalid, format!("the waypoint {name} does not admit the namespace {namespace}; {remedy}")))
-            }
-            None => {
-                let reason = format!("there is no Gateway {name} of the class {CLASS}; create it or correct the name");
-                Err((Kind::NoGateway, reason))
-            }
-        })
+        named_by(self.waypoints, labels, namespace, self.labels_of(namespace))
     }
 
     /// Reports that an ingress follows its own routes alone, whereas Istio's waypoint would apply those of the Service too.
@@ -158,6 +144,29 @@ impl<'a> Binder<'a> {
             format!("an ingress does not apply {route} on its way to the Service; attach it to the Gateway too");
         Some(service.finding(Kind::Unsupported, format!("metadata.labels[{INGRESS_LABEL}]"), reason))
     }
+}
+
+/// Returns the waypoint that the labels of an object name. `None`: they name none.
+pub(super) fn named_by<'a>(
+    waypoints: &'a BTreeMap<String, Arc<Waypoint>>,
+    labels: &Labels,
+    namespace: &str,
+    namespace_labels: Option<&Labels>,
+) -> Option<Result<&'a Arc<Waypoint>, (Kind, String)>> {
+    let name = labels.get(USE_LABEL).filter(|name| name.as_str() != NONE)?;
+    let home = labels.get(NAMESPACE_LABEL).map_or(namespace, String::as_str);
+    let name = format!("{home:.63}/{name:.253}");
+    Some(match waypoints.get(&name) {
+        Some(waypoint) if waypoint.admits(namespace, namespace_labels) => Ok(waypoint),
+        Some(_) => {
+            let remedy = format!("allow it in allowedRoutes of its {PROTOCOL} listener");
+            Err((Kind::Invalid, format!("the waypoint {name} does not admit the namespace {namespace}; {remedy}")))
+        }
+        None => {
+            let reason = format!("there is no Gateway {name} of the class {CLASS}; create it or correct the name");
+            Err((Kind::NoGateway, reason))
+        }
+    })
 }
 
 /// Says why no call to a Service would pass a waypoint in Istio.

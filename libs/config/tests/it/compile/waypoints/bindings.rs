@@ -105,3 +105,23 @@ fn every_change_gives_what_a_new_compilation_gives() {
         assert_eq!(compilation.compiled.findings, whole.findings, "{text}");
     }
 }
+
+#[test]
+fn a_label_of_a_pod_that_binds_nothing_is_reported_until_it_is_corrected() {
+    let for_pods = gateway("bookinfo", "labels: {istio.io/waypoint-for: all}", "Same");
+    let mut compilation = Compilation::default();
+    for (gateway, key, value, expected) in [
+        (&for_pods, "istio.io/use-waypoint", "waypont", Some("there is no Gateway bookinfo/waypont")),
+        (&for_pods, "istio.io/use-waypont", "waypoint", Some("did you mean istio.io/use-waypoint?")),
+        (&waypoint(), "istio.io/use-waypoint", "waypoint", Some("is not for pods")),
+        (&for_pods, "istio.io/use-waypoint", "waypoint", None),
+        (&for_pods, "istio.io/use-waypoint", "none", None),
+    ] {
+        let mut cluster = cluster(&[gateway.clone(), namespace("")]);
+        cluster.workloads[0].labels.insert(key.into(), value.into());
+        compilation = cluster.compile_next(compilation);
+        let findings = &compilation.compiled.findings;
+        assert_eq!(findings.len(), usize::from(expected.is_some()), "{findings:?}");
+        assert!(expected.is_none_or(|text| findings[0].reason.contains(text)), "{findings:?}");
+    }
+}
