@@ -228,8 +228,9 @@ fn crd_findings(crds: &[Value]) -> Vec<Finding> {
 fn foreign_policy_crd() -> Finding {
     let message =
         "this mesh enforces the existing ones too; Istio's CRD drops `clusters` and `notClusters` of a source";
-    Finding::note("Security policies of Istio", message)
-        .remedy("review `kubectl get security-istio-io -A`, and name clusters with the `when` key source.cluster")
+    Finding::note("Security policies of Istio", message).remedy(
+        "review `kubectl get security-istio-io -A`, and name clusters with the annotation isthmus.dev/source-clusters",
+    )
 }
 
 /// Returns the permissions that an installation needs for objects of a kind, as verb and plural resource name.

@@ -2,5 +2,6 @@
 
 #![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
+mod cluster_annotations;
 mod compile;
 mod crds;

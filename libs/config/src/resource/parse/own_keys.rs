@@ -11,6 +11,7 @@ use isthmus_mesh::{
 use super::{MAX_FAULTS, spelling::nearest};
 use crate::resource::{
     Body, Object, accept_loss,
+    cluster_annotations::{CONSUMERS, NOT_SOURCE_CLUSTERS, SOURCE_CLUSTERS},
     gateway_api::Spec,
     istio::{metadata_keys::Place, script_limits},
     kubernetes::{CAPACITY_ANNOTATION, GLOBAL_ANNOTATION},
@@ -43,14 +44,18 @@ const KEYS: &[OwnKey] = &[
     OwnKey { key: AVAILABILITY_ANNOTATION, label_of: &["Service"], annotation_of: &["Service"] },
     OwnKey { key: LATENCY_ANNOTATION, label_of: &[], annotation_of: &["Service"] },
     OwnKey { key: READERS_ANNOTATION, label_of: &[], annotation_of: &["Secret"] },
+    OwnKey { key: CONSUMERS, label_of: &[], annotation_of: &["ServiceExport"] },
+    OwnKey { key: SOURCE_CLUSTERS, label_of: &[], annotation_of: &["AuthorizationPolicy"] },
+    OwnKey { key: NOT_SOURCE_CLUSTERS, label_of: &[], annotation_of: &["AuthorizationPolicy"] },
     OwnKey { key: CALL_FROM_POD_ADDRESS, label_of: &[], annotation_of: &[POD] },
     OwnKey { key: "isthmus.dev/inject", label_of: &["Namespace", POD], annotation_of: &[POD] },
     OwnKey { key: "isthmus.dev/dataplane-mode", label_of: &["Namespace", POD], annotation_of: &[] },
 ];
 
 /// The names of the keys that the mesh and its commands write.
-const WRITTEN_BY_MESH: &str = "allocated-addresses changed-by check configuration deleted-with-release import-name \
-    import-namespace import-pod injected managed-gateway migrated-from migration placeholder release status uninstalling";
+const WRITTEN_BY_MESH: &str = "allocated-addresses changed-by check configuration deleted-with-release dropped-field \
+    import-name import-namespace import-pod injected managed-gateway migrated-from migration placeholder release status \
+    uninstalling";
 
 impl OwnKey {
     fn name(&self) -> &'static str {
@@ -156,7 +161,7 @@ fn has_own_check(kind: &str, place: Place, key: &str) -> bool {
 }
 
 /// Returns the name in a key that seems to be for Isthmus, such as `global` in `istmus.io/global` or `isthmus-global`.
-fn name_for_isthmus(key: &str) -> Option<&str> {
+pub(super) fn name_for_isthmus(key: &str) -> Option<&str> {
     // The length spares nearly all foreign keys the comparison.
     let is_isthmus = |word: &str| (6..=8).contains(&word.len()) && nearest(word, ["isthmus"]).is_some();
     if key.len() > MAX_KEY_BYTES {
