@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use isthmus_access::json::{full_name, list_at, text_at};
 use isthmus_install::rollout::SystemObjects;
 use isthmus_kubernetes::coredns::{
-    CorednsConfig, SERVICE, ZONE,
+    CorednsConfig, Pods, SERVICE, Stage, ZONE,
     files::{Files, Refusal, Source},
 };
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
@@ -28,6 +28,8 @@ pub struct Clusterset {
     pub managed: Option<CorednsConfig>,
     /// The ConfigMaps of CoreDNS. `None` if they or the Services could not be read.
     pub config_maps: Option<Vec<Value>>,
+    /// The pods of CoreDNS.
+    pub pods: Pods,
     /// The address of the Service `isthmus-dns`.
     pub address: Option<IpAddr>,
     /// The ServiceImports of all namespaces.
@@ -66,7 +68,10 @@ fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
         return vec![Finding::warning(SUBJECT, message).remedy("run `isthmus upgrade` or `helm upgrade` to create it")];
     };
     let config = clusterset.managed.clone().unwrap_or_default();
-    let files = Files::new(&config, config_maps);
+    let files = Files::new(&config, config_maps).read_by(&clusterset.pods);
+    if let Some(finding) = refused_block_finding(&files, &clusterset.pods, &config) {
+        return vec![finding];
+    }
     // CoreDNS itself ignores stub domains.
     if let Some(stub) = clusterset.stub_domain.as_ref().filter(|_| files.is_empty() || clusterset.node_cache.is_some())
     {
@@ -88,6 +93,15 @@ fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
             let needs_lines = sources.is_empty() && !matches!(refusal, Refusal::Served(_));
             findings.push(if needs_lines { finding.lines(files.lines_to_add(address)) } else { finding });
         }
+        None if files.stage() == Some(Stage::Trial) => {
+            let message = format!(
+                "control has added {ZONE} to {}, but has not seen CoreDNS answer for it yet",
+                config.reference()
+            );
+            let remedy =
+                "wait two minutes; if this lasts, see the log of CoreDNS, and whether control may query its pods";
+            findings = vec![Finding::note(SUBJECT, message).remedy(remedy)];
+        }
         None if !sources.is_empty() => {}
         None if clusterset.managed.is_some() => findings.push(
             Finding::warning(SUBJECT, format!("control has not added {ZONE} to {} yet", config.reference()))
@@ -103,6 +117,31 @@ fn dns_findings(clusterset: &Clusterset) -> Vec<Finding> {
         findings.push(Finding::warning(SUBJECT, message).remedy(remedy));
     }
     findings
+}
+
+/// Returns a warning if CoreDNS does not take the block for the zone.
+fn refused_block_finding(files: &Files<'_>, pods: &Pods, config: &CorednsConfig) -> Option<Finding> {
+    let config_map = config.reference();
+    let logs = format!("kubectl -n {} logs", config.namespace);
+    if files.stage() == Some(Stage::Withdrawn) {
+        let message = format!("control took its block for {ZONE} back, because CoreDNS did not start to serve it");
+        let remedy = format!(
+            "see why in `{logs} deployment/coredns`; to try again, delete the line `# BEGIN isthmus` in {config_map}"
+        );
+        return Some(Finding::warning(SUBJECT, message).remedy(remedy));
+    }
+    let options = files.stale_options();
+    if !options.is_empty() && pods.know_stale_options() == Some(false) {
+        let message = format!(
+            "the block for {ZONE} is written for CoreDNS 1.10, so the next pod of this older CoreDNS may not start"
+        );
+        return Some(
+            Finding::warning(SUBJECT, message).remedy(format!("delete `{}` in {config_map}", options.join("` and `"))),
+        );
+    }
+    let pod = pods.crashing().filter(|_| !files.sources().is_empty())?;
+    let message = format!("{pod} does not start, perhaps because of the block for {ZONE}");
+    Some(Finding::warning(SUBJECT, message).remedy(format!("see why in `{logs} {pod}`")))
 }
 
 fn cache_finding(cache: &Value, address: IpAddr, is_zone_wanted: bool) -> Finding {
@@ -214,6 +253,24 @@ mod tests {
         assert!(findings[1].severity == Severity::Warning && findings[1].message.contains("no `reload`"));
         assert!(check(&with_block("10.96.0.53"), true)[1].message.contains("already serves"));
         assert!(check(COREFILE, true)[0].message.contains("has not added"));
+    }
+
+    #[test]
+    fn a_block_that_coredns_has_not_taken_is_not_ok() {
+        let block = "clusterset.local {\n cache {\n servfail 0s\n }\n forward . 10.96.0.53\n}\n";
+        for (image, exit_code, expected) in [
+            ("coredns:1.11.1", 0, Severity::Ok),
+            ("coredns:1.8.4", 0, Severity::Warning),
+            ("coredns:1", 1, Severity::Warning),
+        ] {
+            let status = json!({ "name": "coredns", "lastState": { "terminated": { "exitCode": exit_code } } });
+            let spec = json!({ "containers": [{ "name": "coredns", "image": image }] });
+            let pods = Pods::new(vec![json!({ "spec": spec, "status": { "containerStatuses": [status] } })]);
+            let clusterset = Clusterset { pods, ..with_corefile(&format!("{COREFILE}{block}"), false) };
+            assert_eq!(severities(&dns_findings(&clusterset)), [expected], "{image}");
+        }
+        let begin = "# BEGIN isthmus: control writes this block, and takes it back unless it starts to work";
+        assert_eq!(severities(&check(&format!("{COREFILE}{begin}\n{block}# END isthmus\n"), true)), [Severity::Note]);
     }
 
     #[test]

@@ -9,12 +9,20 @@
 //! | `syntax` | pure: the server blocks and directives of a Corefile |
 //! | `block` | pure: writes the mesh's block into a text, and removes it |
 //! | [`files`] | pure: what the files of CoreDNS say about the zone, and which of them have to change |
+//! | `pods` | pure: the version of CoreDNS, and whether it starts |
+//! | `trial` | whether a new block starts to work, or is taken back |
 
 mod block;
 pub mod files;
+mod pods;
 mod syntax;
+mod trial;
 
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use isthmus_runtime::drain::Drain;
 use kube::Client;
@@ -22,7 +30,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use self::files::{Changes, Files};
+pub use self::{block::Stage, pods::Pods};
+use self::{
+    files::{Changes, Files},
+    trial::Trial,
+};
 use crate::{
     kubectl::{
         dynamic::{DynamicClient, ObjectError},
@@ -114,9 +126,15 @@ pub async fn run(
 ) {
     let objects = DynamicClient::new(client, FIELD_MANAGER);
     let mut schedule = Schedule::new(RESYNC_INTERVAL, (Duration::from_secs(1), RESYNC_INTERVAL));
+    let mut trial = Trial::default();
     loop {
         let is_leader = leader_status.borrow_and_update().is_leader();
-        let result = if is_leader { reconcile_once(&objects, &config, &namespace).await } else { Ok(()) };
+        let result = if is_leader {
+            reconcile_once(&objects, &config, &namespace, &mut trial).await
+        } else {
+            trial = Trial::default();
+            Ok(())
+        };
         let delay = schedule.delay_after(result, |reason| {
             tracing::warn!(reason, "the mesh's block for {ZONE} is not written into the configuration of CoreDNS");
         });
@@ -128,7 +146,12 @@ pub async fn run(
     }
 }
 
-async fn reconcile_once(objects: &DynamicClient, config: &CorednsConfig, namespace: &str) -> Result<(), String> {
+async fn reconcile_once(
+    objects: &DynamicClient,
+    config: &CorednsConfig,
+    namespace: &str,
+    trial: &mut Trial,
+) -> Result<(), String> {
     let kind = ObjectKind::new("v1", "Service");
     let services = objects.list(&kind, Some(namespace), "app.kubernetes.io/component=control").await;
     let address = service_address(&services.map_err(|error| error.to_string())?).ok_or_else(|| {
@@ -137,7 +160,17 @@ async fn reconcile_once(objects: &DynamicClient, config: &CorednsConfig, namespa
         )
     })?;
     let config_maps = config.read(objects).await.map_err(|error| error.to_string())?;
-    let plan = Files::new(config, &config_maps).plan(address);
+    let pods = objects.list(&ObjectKind::new("v1", "Pod"), Some(&config.namespace), Pods::SELECTOR).await;
+    let pods = Pods::new(pods.map_err(|error| error.to_string())?);
+    let files = Files::new(config, &config_maps).read_by(&pods);
+    let mut stage = files.stage_for(address);
+    let mut plan = files.plan_at(address, stage);
+    if stage == Stage::Trial && plan.changes.is_empty() && plan.refusal.is_none() {
+        stage = trial.judge(trial::observe(&files, &pods, address).await, Instant::now());
+        plan = files.plan_at(address, stage);
+    } else {
+        *trial = Trial::default();
+    }
     if !plan.changes.is_empty() {
         let reference = config.reference();
         let written = match config_maps.iter().find(|found| name_of(found) == config.config_map) {
@@ -146,7 +179,10 @@ async fn reconcile_once(objects: &DynamicClient, config: &CorednsConfig, namespa
             None => objects.apply(&reference, &new_config_map(config, &plan.changes), false).await.map(drop),
         };
         written.map_err(|error| error.to_string())?;
-        tracing::info!(config_map = %reference, %address, "the mesh's block for {ZONE} was changed");
+        tracing::info!(config_map = %reference, %address, ?stage, "the mesh's block for {ZONE} was changed");
+    }
+    if stage == Stage::Withdrawn {
+        return Err("it did not start to work, and was taken back; `isthmus check` says how to try again".into());
     }
     plan.refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))
 }

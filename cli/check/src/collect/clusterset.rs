@@ -19,7 +19,9 @@ pub(super) async fn collect(
     config_map: &Value,
 ) -> Clusterset {
     let managed = dns_zone::configured(config_map);
-    let config_maps = managed.clone().unwrap_or_default().read(collector.objects).await;
+    let config = managed.clone().unwrap_or_default();
+    let pods = collector.list("v1", "Pod", Some(&config.namespace), coredns::Pods::SELECTOR).await;
+    let config_maps = config.read(collector.objects).await;
     let config_maps = collector.ok_or_record("Cluster DNS", config_maps.map_err(Into::into));
     let services = prerequisites.services.iter().flatten();
     let of_mesh = services.filter(|service| text_at(service, "/metadata/namespace") == SYSTEM_NAMESPACE);
@@ -36,6 +38,7 @@ pub(super) async fn collect(
         managed,
         config_maps: config_maps.filter(|_| prerequisites.services.is_some()),
         address: coredns::service_address(of_mesh),
+        pods: coredns::Pods::new(pods.unwrap_or_default()),
         imports,
         node_cache: cache,
         stub_domain: kube_dns.as_ref().and_then(node_cache::stub_domain),

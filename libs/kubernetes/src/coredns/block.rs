@@ -12,6 +12,37 @@ use super::{
 const BEGIN: &str = "# BEGIN isthmus";
 const END: &str = "# END isthmus";
 
+/// How far the mesh's block has come. Its first comment says so, which outlives control and is removed with the block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stage {
+    /// CoreDNS has not answered through it yet.
+    Trial,
+    /// CoreDNS has answered through it.
+    Confirmed,
+    /// It did not start to work, so only its comments are left.
+    Withdrawn,
+}
+
+impl Stage {
+    fn comment(self) -> String {
+        let text = match self {
+            Self::Trial => "control writes this block, and takes it back unless it starts to work",
+            Self::Confirmed => "control writes this block, and reverts changes to it",
+            Self::Withdrawn => "control took its block back, because it did not work; delete this line to try again",
+        };
+        format!("{BEGIN}: {text}")
+    }
+
+    pub(super) fn of(text: &str) -> Option<Self> {
+        [Self::Trial, Self::Confirmed, Self::Withdrawn].into_iter().find(|stage| text.contains(&stage.comment()))
+    }
+}
+
+/// The options of the cache that need CoreDNS 1.10. With `verify` the cache asks control first, and gives an expired answer
+/// only if control does not respond.
+pub(super) const STALE_OPTIONS: [&str; 2] = ["servfail 0s", "serve_stale 1h verify"];
+
 /// Where CoreDNS listens. A block with another port would get no queries, and one with another address would not start.
 #[derive(Debug, Default)]
 pub(super) struct Listener {
@@ -20,33 +51,27 @@ pub(super) struct Listener {
     pub binds: Vec<String>,
 }
 
-/// Returns the lines of the server block, without the comments. CoreDNS 1.10 knows all its directives.
+/// Returns the lines of the server block, without the comments.
 ///
-/// By default the cache keeps everything for at least 5 s, but the records of pods live for 1 s. With `verify` it asks
-/// control first, and gives an expired answer only if control does not respond.
-pub(super) fn server_lines(listener: &Listener, address: IpAddr) -> Vec<String> {
+/// By default the cache keeps everything for at least 5 s, but the records of pods live for 1 s.
+pub(super) fn server_lines(listener: &Listener, address: IpAddr, serves_stale: bool) -> Vec<String> {
     let port = listener.port.as_ref().map(|port| format!(":{port}")).unwrap_or_default();
     let mut lines = vec![format!("{ZONE}{port} {{")];
     lines.extend(listener.binds.iter().map(|arguments| format!("    bind {arguments}")));
-    let cache = [
-        "    errors",
-        "    cache {",
-        "        success 9984 5 0",
-        "        denial 9984 1 0",
-        "        servfail 0s",
-        "        serve_stale 1h verify",
-        "    }",
-    ];
+    let cache = ["    errors", "    cache {", "        success 9984 5 0", "        denial 9984 1 0"];
     lines.extend(cache.map(String::from));
-    lines.extend([format!("    forward . {address}"), "}".to_owned()]);
+    if serves_stale {
+        lines.extend(STALE_OPTIONS.map(|option| format!("        {option}")));
+    }
+    lines.extend(["    }".to_owned(), format!("    forward . {address}"), "}".to_owned()]);
     lines
 }
 
 /// Returns the text with exactly one block of the mesh: where it was, or else at the end.
-pub(super) fn with_block(text: &str, server_lines: &[String]) -> String {
+pub(super) fn with_block(text: &str, server_lines: &[String], stage: Stage) -> String {
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let server = server_lines.join(newline);
-    let block = format!("{BEGIN}: control writes this block, and reverts changes to it{newline}{server}{newline}{END}");
+    let server = if stage == Stage::Withdrawn { &[] } else { server_lines };
+    let block = [&[stage.comment()], server, &[END.to_owned()]].concat().join(newline);
     let rest = without_block(text);
     let lines: Vec<_> = text.split_inclusive('\n').collect();
     let old_offset: usize =

@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use super::{
     CorednsConfig, ZONE,
-    block::{self, Listener},
+    block::{self, Listener, Stage},
     name_of,
+    pods::Pods,
     syntax::{self, Key, Server},
 };
 
@@ -77,6 +78,7 @@ pub struct Files<'a> {
     config: &'a CorednsConfig,
     config_maps: &'a [Value],
     files: Vec<File<'a>>,
+    serves_stale: bool,
 }
 
 impl<'a> Files<'a> {
@@ -91,7 +93,35 @@ impl<'a> Files<'a> {
                 || file.key.ends_with(SERVER_SUFFIX)
                 || file.key.ends_with(OVERRIDE_SUFFIX)
         };
-        Self { config, config_maps, files: all.filter(is_configuration).collect() }
+        Self { config, config_maps, files: all.filter(is_configuration).collect(), serves_stale: false }
+    }
+
+    /// Lets the block use what these pods of CoreDNS understand. Otherwise it is written for the oldest versions.
+    #[must_use]
+    pub fn read_by(self, pods: &Pods) -> Self {
+        Self { serves_stale: pods.know_stale_options() == Some(true), ..self }
+    }
+
+    /// Returns the stage of the mesh's block, if the configured entry has the block.
+    #[must_use]
+    pub fn stage(&self) -> Option<Stage> {
+        Stage::of(self.configured()?.text)
+    }
+
+    /// Returns the lines of the mesh's block that the files have, and that need CoreDNS 1.10.
+    #[must_use]
+    pub fn stale_options(&self) -> Vec<&'static str> {
+        let lines = || self.files.iter().flat_map(|file| file.text.lines());
+        block::STALE_OPTIONS.into_iter().filter(|option| lines().any(|line| line.trim() == *option)).collect()
+    }
+
+    /// Returns the port of the mesh's block, if the files name it.
+    pub(super) fn port(&self) -> Option<u16> {
+        self.listener().ok()?.port?.parse().ok()
+    }
+
+    fn configured(&self) -> Option<&File<'a>> {
+        self.files.iter().find(|file| file.config_map == self.config.config_map && file.key == self.config.key)
     }
 
     /// Returns true if there is no file, as in a cluster with another DNS server.
@@ -118,17 +148,30 @@ impl<'a> Files<'a> {
     /// Returns the server block that a user adds, which forwards the zone to this address.
     #[must_use]
     pub fn lines_to_add(&self, address: IpAddr) -> String {
-        block::server_lines(&self.listener().unwrap_or_default(), address).join("\n")
+        block::server_lines(&self.listener().unwrap_or_default(), address, self.serves_stale).join("\n")
     }
 
     /// Decides what to write, so that the configured entry forwards the zone to this address.
     #[must_use]
     pub fn plan(&self, address: IpAddr) -> Plan {
+        self.plan_at(address, Stage::Confirmed)
+    }
+
+    /// Returns the stage in which the block is kept. A new or changed block is on trial.
+    pub(super) fn stage_for(&self, address: IpAddr) -> Stage {
+        match self.stage() {
+            Some(Stage::Withdrawn) => Stage::Withdrawn,
+            Some(Stage::Confirmed) if self.plan(address).changes.is_empty() => Stage::Confirmed,
+            _ => Stage::Trial,
+        }
+    }
+
+    pub(super) fn plan_at(&self, address: IpAddr, stage: Stage) -> Plan {
         let CorednsConfig { config_map, key, .. } = self.config;
         // This also covers a block under the key of an earlier configuration.
         let target = self.config_maps.iter().find(|found| name_of(found) == config_map);
         let mut changes = target.map(without_blocks).unwrap_or_default();
-        let file = self.files.iter().find(|file| file.config_map == config_map && file.key == key);
+        let file = self.configured();
         let listener = match self.check_place(file.is_some()).and_then(|()| self.listener()) {
             Ok(listener) => listener,
             // The mesh's block gives way to that of someone else.
@@ -136,7 +179,7 @@ impl<'a> Files<'a> {
             Err(refusal) => return Plan { changes: Changes::new(), refusal: Some(refusal) },
         };
         let old = file.map_or("", |file| file.text);
-        let new = block::with_block(old, &block::server_lines(&listener, address));
+        let new = block::with_block(old, &block::server_lines(&listener, address, self.serves_stale), stage);
         if new == old {
             changes.remove(key);
         } else {

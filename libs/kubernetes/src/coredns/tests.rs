@@ -29,8 +29,6 @@ clusterset.local:53 {
     cache {
         success 9984 5 0
         denial 9984 1 0
-        servfail 0s
-        serve_stale 1h verify
     }
     forward . 10.96.0.53
 }
@@ -57,6 +55,40 @@ fn written(corefile: &str) -> String {
 
 fn custom() -> CorednsConfig {
     CorednsConfig { config_map: "coredns-custom".into(), key: "isthmus.server".into(), ..CorednsConfig::default() }
+}
+
+#[test]
+fn options_of_a_later_version_are_written_only_if_every_pod_has_that_version() {
+    let config = CorednsConfig::default();
+    for (images, serves_stale) in [
+        (vec!["example.com:5000/coredns:v1.11.1-eksbuild.4", "coredns:1.10.0@sha256:0"], true),
+        (vec!["coredns:1.11.1", "coredns:1.8.4"], false),
+        (vec!["coredns:1.11.1", "coredns@sha256:0"], false),
+        (vec!["coredns:1"], false),
+        (vec![], false),
+    ] {
+        let pod = |image| json!({ "spec": { "containers": [{ "name": "coredns", "image": image }] } });
+        let pods = Pods::new(images.iter().map(pod).collect());
+        let lines = Files::new(&config, &[]).read_by(&pods).lines_to_add([10, 96, 0, 53].into());
+        assert_eq!(lines.contains("serve_stale"), serves_stale, "{images:?}");
+    }
+}
+
+#[test]
+fn a_changed_block_is_on_trial_and_a_withdrawn_block_stays_away_until_its_comment_is_deleted() {
+    let stage = |corefile: &str| {
+        let config_maps = [config_map("coredns", json!({ "Corefile": corefile }))];
+        Files::new(&CorednsConfig::default(), &config_maps).stage_for([10, 96, 0, 53].into())
+    };
+    let confirmed = written(COREFILE);
+    assert_eq!(stage(COREFILE), Stage::Trial);
+    assert_eq!(stage(&confirmed), Stage::Confirmed);
+    assert_eq!(stage(&confirmed.replace("10.96.0.53", "10.96.0.9")), Stage::Trial);
+    let withdrawn = block::with_block(&confirmed, &["unused".into()], Stage::Withdrawn);
+    assert_eq!(stage(&withdrawn), Stage::Withdrawn);
+    assert!(withdrawn.strip_prefix(COREFILE).unwrap().lines().all(|line| line.starts_with('#')));
+    assert_eq!(block::without_block(&withdrawn), COREFILE);
+    assert_eq!(stage(&format!("{COREFILE}# END isthmus\n")), Stage::Trial);
 }
 
 #[test]
