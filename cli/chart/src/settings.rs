@@ -59,6 +59,7 @@ impl FromStr for Setting {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
+        check_has_no_index(text)?;
         let mut setting = Self::try_from(text.to_owned())?;
         let schema = Schema::at(&split(&setting.key)).map_err(Error::Invalid)?;
         setting.is_deletion = setting.value == "null" && setting.typed_value().is_string();
@@ -75,6 +76,22 @@ impl FromStr for Setting {
         }
         Ok(setting)
     }
+}
+
+/// Refuses Helm's `list[0]=x`, and shows the form that sets the whole list.
+fn check_has_no_index(text: &str) -> Result<(), Error> {
+    let Some((key, value)) = text.split_once('=') else { return Ok(()) };
+    let Some((list, indexed)) = key.split_once('[') else { return Ok(()) };
+    name_of(list)?;
+    let value = serde_json::from_str(value).unwrap_or_else(|_| Value::from(value));
+    // Each part is an index with the keys that follow it, such as `0].name`.
+    let whole = indexed.rsplit('[').fold(value, |inner, part| match part.split_once("].") {
+        Some((_, keys)) => json!([values::nest(&split(keys), inner)]),
+        None => json!([inner]),
+    });
+    Err(Error::Invalid(format!(
+        "{key} has an index, but a list is set as a whole; write all its items, as in --set '{list}={whole}'"
+    )))
 }
 
 /// Refuses a value in which Helm would see a second setting. A key without a dot is no sign of one, because log filters

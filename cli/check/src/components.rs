@@ -74,11 +74,15 @@ fn workload_finding(name: &str, system: &SystemObjects) -> Finding {
     };
     match rollout::unready_reason(workload, system) {
         None => Finding::ok(kind_and_name(workload), "all replicas are ready"),
-        Some(reason) => Finding::error(kind_and_name(workload), reason).remedy(format!(
-            "see `kubectl -n {} describe pods -l app.kubernetes.io/component={}`",
-            text_at(workload, "/metadata/namespace"),
-            name.trim_start_matches("isthmus-")
-        )),
+        Some(reason) => {
+            let namespace = text_at(workload, "/metadata/namespace");
+            let component = name.trim_start_matches("isthmus-");
+            let is_own = |pod: &&_| text_at(pod, "/metadata/labels/app.kubernetes.io~1component") == component;
+            let describe =
+                || format!("see `kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}`");
+            let remedy = system.pods.iter().filter(is_own).find_map(crate::image_pull::remedy).unwrap_or_else(describe);
+            Finding::error(kind_and_name(workload), reason).remedy(remedy)
+        }
     }
 }
 

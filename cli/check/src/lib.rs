@@ -26,7 +26,7 @@
 //! | `certificates` | certificates that were not renewed, and the authority that signs |
 //! | `injection` | the injection webhook, and sidecars that are missing or outdated |
 //! | `istio_objects` | objects of root namespaces, unsupported kinds, and labels of nodes |
-//! | `sidecar_startup` | sidecars that do not start |
+//! | `sidecar_startup`, `image_pull` | sidecars that do not start; images that cannot be pulled |
 //! | `loopback` | applications that see their callers at a loopback address |
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
@@ -50,6 +50,7 @@ mod exposure;
 mod finding;
 #[cfg(target_os = "linux")]
 mod host;
+mod image_pull;
 mod injection;
 mod istio_objects;
 mod leftovers;

@@ -10,7 +10,7 @@ use isthmus_inject::{
 };
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{finding::Finding, image_pull};
 
 /// The reasons for which a container waits during a normal start.
 const STARTING_REASONS: [&str; 2] = ["PodInitializing", "ContainerCreating"];
@@ -19,11 +19,11 @@ const MAX_MESSAGE_LENGTH: usize = 300;
 
 /// Checks the sidecars of all pods.
 pub fn findings(pods: &[Value]) -> Vec<Finding> {
-    let mut failing = BTreeMap::<&str, Vec<(&str, &str, String)>>::new();
+    let mut failing = BTreeMap::<&str, Vec<(&Value, &str, String)>>::new();
     for pod in pods {
         if let Some((container, reason)) = failing_container(pod) {
             let of_namespace = failing.entry(text_at(pod, "/metadata/namespace")).or_default();
-            of_namespace.push((text_at(pod, "/metadata/name"), container, reason));
+            of_namespace.push((pod, container, reason));
         }
     }
     failing.into_iter().filter_map(|(namespace, pods)| namespace_finding(namespace, &pods)).collect()
@@ -31,21 +31,23 @@ pub fn findings(pods: &[Value]) -> Vec<Finding> {
 
 /// Returns one finding for a namespace, because its pods usually fail for the same reason. Each entry of `pods` has the
 /// pod, the container and the reason.
-fn namespace_finding(namespace: &str, pods: &[(&str, &str, String)]) -> Option<Finding> {
+fn namespace_finding(namespace: &str, pods: &[(&Value, &str, String)]) -> Option<Finding> {
     let (pod, container, reason) = pods.first()?;
+    let name = text_at(pod, "/metadata/name");
     let others = match pods.len() - 1 {
         0 => String::new(),
         1 => " and 1 other pod".into(),
         count => format!(" and {count} other pods"),
     };
-    let message = format!("{container} does not start in {pod}{others}: {reason}");
+    let message = format!("{container} does not start in {name}{others}: {reason}");
     let requirements = if *container == CAPTURE_CONTAINER {
         "; it needs the capability NET_ADMIN, and nf_tables or iptables in the node's kernel"
     } else {
         ""
     };
-    let remedy =
-        format!("see `kubectl -n {namespace} logs {pod} -c {container}` and `kubectl describe pod`{requirements}");
+    let remedy = image_pull::remedy(pod).unwrap_or_else(|| {
+        format!("see `kubectl -n {namespace} logs {name} -c {container}` and `kubectl describe pod`{requirements}")
+    });
     // Ambient pods have a gate too.
     let subject = if *container == WAIT_CONTAINER { "Gates" } else { "Sidecars" };
     Some(Finding::error(format!("{subject} in {namespace}"), message).remedy(remedy))
@@ -106,6 +108,7 @@ mod tests {
         for container in [PROXY_CONTAINER, WAIT_CONTAINER] {
             let found = findings(&[pod("a", container, image.clone())]);
             assert!(found[0].message.ends_with("ImagePullBackOff: not found"), "{found:?}");
+            assert!(found[0].remedy.as_deref().unwrap().contains("pull Secret in shop"), "{found:?}");
         }
     }
 

@@ -171,3 +171,15 @@ fn a_comma_before_another_setting_has_to_be_escaped() {
     let recorded = Setting::try_from(r"gateway.podAnnotations.f=x\,y,gateway.replicas=2".to_owned()).unwrap();
     assert_eq!(recorded.to_json()["f"], r"x\,y,gateway.replicas=2");
 }
+
+#[test]
+fn an_index_is_refused_with_a_form_that_works() {
+    for (given, advised) in [
+        ("image.pullSecrets[0]=a", r#"image.pullSecrets=["a"]"#),
+        ("node.tolerations[0].key=a", r#"node.tolerations=[{"key":"a"}]"#),
+    ] {
+        let error = given.parse::<Setting>().unwrap_err().to_string();
+        assert!(error.contains(advised), "{error}");
+        advised.parse::<Setting>().unwrap();
+    }
+}

@@ -103,6 +103,9 @@ impl<'a> Cause<'a> {
                  {SYSTEM_NAMESPACE} describe daemonset {DAEMON_SET}` shows why its pods are refused"
             ),
             Self::NotReady(agent) => {
+                if let Some(remedy) = crate::image_pull::remedy(agent) {
+                    return remedy;
+                }
                 let agent = text_at(agent, "/metadata/name");
                 format!(
                     "{} and `kubectl describe pod`; {reach_control}. If its sandbox fails in isthmus-cni, delete that entry \

@@ -13,6 +13,7 @@ use kube::{
     core::Status,
     discovery::{Discovery, Scope, verbs},
 };
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::kubectl::reference::{ObjectKind, Reference};
@@ -53,6 +54,12 @@ pub struct ServerInfo {
     pub date: Option<String>,
     /// The local time before the request and after the response.
     pub local_clock: (SystemTime, SystemTime),
+}
+
+/// A list of objects. Kubernetes 1.30 omits `items` from some empty lists, which the list type of `kube` refuses.
+#[derive(Deserialize)]
+struct List {
+    items: Option<Vec<DynamicObject>>,
 }
 
 /// Client for objects of any kind.
@@ -158,8 +165,15 @@ impl DynamicClient {
     ) -> BoxFuture<'a, Result<Vec<Value>, ObjectError>> {
         Box::pin(async move {
             let (api, resource) = self.api(kind, namespace);
-            match api.list(&ListParams::default().labels(selector)).await {
-                Ok(list) => Ok(list.items.iter().map(to_json).map(|object| with_type(object, kind)).collect()),
+            let listing = async {
+                let request =
+                    kube::core::Request::new(api.resource_url()).list(&ListParams::default().labels(selector));
+                self.client.request::<List>(request.map_err(kube::Error::BuildRequest)?).await
+            };
+            match listing.await {
+                Ok(list) => {
+                    Ok(list.items.iter().flatten().map(to_json).map(|object| with_type(object, kind)).collect())
+                }
                 Err(kube::Error::Api(status)) if status.code == 404 => Ok(vec![]),
                 Err(error) => Err(request_error(resource.plural, "listed", error)),
             }
