@@ -108,7 +108,7 @@ fn record_refusal(context: &Context, tunnel: &Tunnel, refused: &Refuse) {
 async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
     let tunnel = Arc::clone(&stream.tunnel);
     let cluster = &tunnel.info.cluster;
-    let (service, ConnectedEndpoint { tcp, accept, guard }) = match connect(context, &tunnel, header).await {
+    let (service, ConnectedEndpoint { tcp, winner, accept, guard }) = match connect(context, &tunnel, header).await {
         Ok(connected) => connected,
         Err(refused) => return turn_away(context, stream, refused).await,
     };
@@ -117,7 +117,7 @@ async fn serve_service(context: &Context, mut stream: Stream, header: &Header) {
     let withdrawn = async { std::io::Error::other(export_withdrawn(context, &service, cluster).await) };
     let open = context.metrics.open_streams.with_label_values(&["in", cluster.as_str()]);
     open.inc();
-    if let Err(error) = pipe::run(tcp, stream, BytesMut::new(), withdrawn).await {
+    if let Err(error) = pipe::run_dialled(tcp, winner, stream, BytesMut::new(), withdrawn).await {
         context.record_broken_stream("in", &tunnel, &error);
     }
     open.dec();

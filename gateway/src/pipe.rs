@@ -3,6 +3,7 @@
 //! The end of one direction is passed on as the end of that direction only. If either side breaks, both are reset, so
 //! that neither takes a truncated stream for a complete one. Only for a movable stream is a local break passed on as an end.
 
+mod first_answer;
 mod proxy_half;
 mod receive;
 mod send;
@@ -16,13 +17,14 @@ use std::{
 };
 
 use bytes::BytesMut;
+use isthmus_runtime::pod_dialer::Winner;
 use isthmus_wire::movable::BREAK_GRACE;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt, DuplexStream},
     net::TcpStream,
 };
 
-use self::{proxy_half::ProxyHalf, send::Source};
+use self::{first_answer::FirstAnswer, proxy_half::ProxyHalf, send::Source};
 use crate::stream::Stream;
 pub use crate::transport::stream::RESET_CODE;
 
@@ -40,6 +42,17 @@ pub async fn run(
     prefix: BytesMut,
     abort: impl Future<Output = io::Error>,
 ) -> io::Result<()> {
+    run_dialled(tcp, Winner::default(), stream, prefix, abort).await
+}
+
+/// As [`run`], and confirms the port of `tcp` once a proxy has answered there.
+pub(crate) async fn run_dialled(
+    tcp: TcpStream,
+    winner: Winner,
+    stream: Stream,
+    prefix: BytesMut,
+    abort: impl Future<Output = io::Error>,
+) -> io::Result<()> {
     let mut local = ResetOnDrop { tcp, is_complete: false };
     let broken = AtomicBool::new(false);
     let has_broken = stream.is_movable.then_some(&broken);
@@ -53,7 +66,7 @@ pub async fn run(
         tokio::time::sleep(BREAK_GRACE).await;
     };
     let (from, to) = local.tcp.split();
-    let from = ProxyHalf { half: from, has_broken };
+    let from = ProxyHalf { half: FirstAnswer { half: from, winner }, has_broken };
     let to = ProxyHalf { half: to, has_broken };
     tokio::select! {
         biased;

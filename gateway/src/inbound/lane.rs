@@ -113,6 +113,7 @@ async fn resume(context: &Context, owner: &Arc<Tunnel>, header: &Header) -> Resu
     let response = lane::receive(&mut endpoint.tcp, &mut unread, Kind::ResumeResponse).await;
     let declined = |reason: &str| refuse(Reason::NoEndpoint, &format!("the endpoint's proxy takes no lane: {reason}"));
     let response: ResumeResponse = response.map_err(|error| declined(&error.to_string()))?;
+    std::mem::take(&mut endpoint.winner).confirm();
     if !response.handover {
         return Err(declined(&response.refusal));
     }

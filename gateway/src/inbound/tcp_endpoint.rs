@@ -8,7 +8,7 @@ use isthmus_mesh::{
     model::{Endpoint, Service},
     name::{EndpointId, ServiceName},
 };
-use isthmus_runtime::network::Network;
+use isthmus_runtime::{network::Network, pod_dialer::Winner};
 use isthmus_wire::{
     frame::{self, Kind},
     movable::begins_resume,
@@ -34,6 +34,7 @@ const MAX_REPLICAS_TRIED: usize = 3;
 /// An endpoint that accepted the connection.
 pub(super) struct ConnectedEndpoint {
     pub(super) tcp: TcpStream,
+    pub(super) winner: Winner,
     pub(super) accept: Accept,
     pub(super) guard: Guard,
 }
@@ -76,9 +77,9 @@ pub(super) async fn connect(
         let left = (limit.saturating_sub(began.elapsed()) / 2).min(DIAL_TIMEOUT);
         let dialled = tokio::time::timeout(left, dial(context, &endpoint, address, requirements.port)).await;
         match dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(tcp) => {
+            Ok((tcp, winner)) => {
                 let accept = Accept { members, ..answer(context, &endpoint, address) };
-                return Ok(ConnectedEndpoint { tcp, accept, guard });
+                return Ok(ConnectedEndpoint { tcp, winner, accept, guard });
             }
             Err(error) if endpoint.has_sidecar() => {
                 reason = format!("; {} at {address}: {error}", endpoint.id);
@@ -122,12 +123,14 @@ pub(super) async fn resume(
     let gone = || refuse(Reason::NoEndpoint, &format!("endpoint {id} of {service} in {} is gone", context.cluster));
     let ((endpoint, address), guard) = chosen.ok_or_else(gone)?;
     let dialling = async {
-        let mut tcp = dial(context, endpoint, address, requirements.port).await?;
+        let (mut tcp, winner) = dial(context, endpoint, address, requirements.port).await?;
         tcp.write_all(&frame).await?;
-        io::Result::Ok(tcp)
+        io::Result::Ok((tcp, winner))
     };
     match tokio::time::timeout(DIAL_TIMEOUT, dialling).await {
-        Ok(Ok(tcp)) => Ok(ConnectedEndpoint { tcp, accept: answer(context, endpoint, address), guard }),
+        Ok(Ok((tcp, winner))) => {
+            Ok(ConnectedEndpoint { tcp, winner, accept: answer(context, endpoint, address), guard })
+        }
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Err(gone()),
         // All streams of a gateway move at once, so the proxy may only be busy. The client tries again.
         _ => Err(refuse(Reason::Timeout, &format!("endpoint {id} of {service} does not answer"))),
@@ -193,17 +196,22 @@ fn has_tcp_port(service: &Service, port: u16) -> bool {
     service.all_ports().any(|candidate| port == 0 || candidate.port == port)
 }
 
-async fn dial(context: &Context, endpoint: &Endpoint, address: SocketAddr, port: u16) -> io::Result<TcpStream> {
+async fn dial(
+    context: &Context,
+    endpoint: &Endpoint,
+    address: SocketAddr,
+    port: u16,
+) -> io::Result<(TcpStream, Winner)> {
     let application_port = context.snapshots.current().port_with_mtls(endpoint, port);
     let network = Network::default();
-    let mut socket = match application_port {
-        Some(port) => Box::pin(context.pod_dialer.connect(&network, address, port)).await?,
-        None => network.socket_with_deferred_ack(address).await?.connect(address).await?,
+    let (mut socket, winner) = match application_port {
+        Some(port) => Box::pin(context.pod_dialer.dial(&network, address, port)).await?,
+        None => (network.socket_with_deferred_ack(address).await?.connect(address).await?, Winner::default()),
     };
     tcp::prepare_local(&socket)?;
     if !endpoint.has_sidecar() {
         let header = Header { endpoint_id: endpoint.id.to_string(), ..Header::default() };
         socket.write_all(&frame::encode(Kind::Header, &header).map_err(io::Error::other)?).await?;
     }
-    Ok(socket)
+    Ok((socket, winner))
 }

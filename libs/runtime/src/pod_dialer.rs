@@ -3,8 +3,11 @@
 //! Most NetworkPolicies admit only the ports of the application, and some admit only port 15006. The proxy accepts mutual
 //! TLS at both. So the two ports race as the addresses of a host do in Happy Eyeballs (RFC 8305), and the winner goes
 //! first the next time. That needs no knowledge of the policies, which each network plugin has its own kinds of.
+//!
+//! A plugin with HTTP policies, such as Cilium, accepts the connection itself and then rejects the TLS. So a winner counts
+//! only once the pod's proxy has answered.
 
-use std::{collections::HashSet, io, net::SocketAddr, pin::pin, time::Duration};
+use std::{collections::HashSet, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
 use parking_lot::Mutex;
@@ -25,7 +28,40 @@ const MAX_REMEMBERED: usize = 4096;
 #[derive(Debug, Default)]
 pub struct PodDialer {
     /// The addresses of applications that have won their last race.
-    winners: Mutex<HashSet<SocketAddr>>,
+    winners: Winners,
+}
+
+type Winners = Arc<Mutex<HashSet<SocketAddr>>>;
+
+/// The port that has won a race. If it is dropped without [`Winner::confirm`], the proxy's own port goes first next time.
+#[derive(Debug, Default)]
+#[must_use]
+pub struct Winner(Option<(Winners, SocketAddr)>);
+
+impl Winner {
+    /// Returns true if it is a port of the application.
+    #[must_use]
+    pub fn needs_confirmation(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Remembers the port, because the pod's proxy has answered there.
+    pub fn confirm(mut self) {
+        let Some((winners, application)) = self.0.take() else { return };
+        let mut winners = winners.lock();
+        if winners.len() >= MAX_REMEMBERED {
+            winners.clear();
+        }
+        winners.insert(application);
+    }
+}
+
+impl Drop for Winner {
+    fn drop(&mut self) {
+        if let Some((winners, application)) = &self.0 {
+            winners.lock().remove(application);
+        }
+    }
 }
 
 impl PodDialer {
@@ -34,22 +70,31 @@ impl PodDialer {
     ///
     /// # Errors
     /// Fails if neither port accepts the connection. The caller limits the time for which both may be silent.
-    pub async fn connect(&self, network: &Network, proxy: SocketAddr, application_port: u16) -> io::Result<TcpStream> {
+    pub async fn dial(
+        &self,
+        network: &Network,
+        proxy: SocketAddr,
+        application_port: u16,
+    ) -> io::Result<(TcpStream, Winner)> {
         let application = SocketAddr::new(proxy.ip(), application_port);
         let to_proxy = async { network.socket_with_deferred_ack(proxy).await?.connect(proxy).await };
         let to_application = connect_with_deferred_ack(network, application);
         let has_won = self.winners.lock().contains(&application);
         let stream = if has_won { race(to_application, to_proxy).await } else { race(to_proxy, to_application).await }?;
-        let wins = stream.peer_addr()? == application;
-        let mut winners = self.winners.lock();
-        if winners.len() >= MAX_REMEMBERED {
-            winners.clear();
+        if stream.peer_addr()? == application {
+            return Ok((stream, Winner(Some((Arc::clone(&self.winners), application)))));
         }
-        if wins {
-            winners.insert(application);
-        } else {
-            winners.remove(&application);
-        }
+        self.winners.lock().remove(&application);
+        Ok((stream, Winner::default()))
+    }
+
+    /// As [`Self::dial`], for a caller that cannot see the handshake. The winner counts at once.
+    ///
+    /// # Errors
+    /// As [`Self::dial`].
+    pub async fn connect(&self, network: &Network, proxy: SocketAddr, application_port: u16) -> io::Result<TcpStream> {
+        let (stream, winner) = self.dial(network, proxy, application_port).await?;
+        winner.confirm();
         Ok(stream)
     }
 }
@@ -119,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_winner_goes_first_until_it_loses() {
+    async fn the_winner_goes_first_until_it_loses_or_fails_a_handshake() {
         let proxy = TcpSocket::new_v4().unwrap();
         proxy.bind("127.71.0.9:0".parse().unwrap()).unwrap();
         let address = proxy.local_addr().unwrap();
@@ -128,6 +173,9 @@ mod tests {
         let dialer = PodDialer::default();
         let network = Network::default();
         let reached = async || dialer.connect(&network, address, port).await.unwrap().peer_addr().unwrap().port();
+        assert_eq!(reached().await, port);
+        drop(dialer.dial(&network, address, port).await.unwrap());
+        assert!(dialer.winners.lock().is_empty());
         assert_eq!(reached().await, port);
         let _proxy = proxy.listen(8).unwrap();
         assert_eq!(reached().await, port);

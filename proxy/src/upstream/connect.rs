@@ -20,7 +20,7 @@ use isthmus_runtime::{
     identity::Identity,
     keepalive,
     network::Network,
-    pod_dialer::PodDialer,
+    pod_dialer::{PodDialer, Winner},
     tls::{self, AllowedPeers},
 };
 use isthmus_wire::{
@@ -202,11 +202,11 @@ impl Connector {
         config
     }
 
-    async fn dial(&self, to: ProxyAddress) -> io::Result<TcpStream> {
+    async fn dial(&self, to: ProxyAddress) -> io::Result<(TcpStream, Winner)> {
         match to.application_port {
             // It is boxed, so that an open connection keeps no room for the two attempts.
-            Some(port) => Box::pin(self.pod_dialer.connect(&self.network, to.inbound, port)).await,
-            None => own_address::connect(&self.network, self.own_address, to.inbound).await,
+            Some(port) => Box::pin(self.pod_dialer.dial(&self.network, to.inbound, port)).await,
+            None => Ok((own_address::connect(&self.network, self.own_address, to.inbound).await?, Winner::default())),
         }
     }
 
@@ -227,9 +227,12 @@ impl Connector {
         };
         let config = self.config(&BTreeSet::from([endpoint.identity.clone()]), inner.alpn());
         let connecting = async {
-            let stream = self.dial(proxy).await?;
+            let (stream, winner) = self.dial(proxy).await?;
             stream.set_nodelay(true)?;
-            TlsConnector::from(config).connect(server_name(service, port)?, ReadAhead::new(stream)).await
+            let session =
+                TlsConnector::from(config).connect(server_name(service, port)?, ReadAhead::new(stream)).await?;
+            winner.confirm();
+            io::Result::Ok(session)
         };
         match tokio::time::timeout(timeout, connecting).await {
             Ok(connected) => Ok(self.exchange_metadata(connected.map_err(unreachable)?)),
@@ -246,10 +249,12 @@ impl Connector {
     ) -> io::Result<(DirectStream, ReceivedPreface)> {
         let config = self.config(&BTreeSet::from([workload.identity.clone()]), InnerProtocol::Tcp.alpn());
         let name = ServerName::try_from(format!("{port}{WORKLOAD_DOMAIN}")).map_err(io::Error::other)?;
-        let stream = self.dial(proxy).await?;
+        let (stream, winner) = self.dial(proxy).await?;
         keepalive::enable(&stream);
         stream.set_nodelay(true)?;
-        Ok(self.exchange_metadata(TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await?))
+        let session = TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await?;
+        winner.confirm();
+        Ok(self.exchange_metadata(session))
     }
 
     /// Connects to a remote cluster through a local gateway.
