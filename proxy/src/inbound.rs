@@ -253,6 +253,7 @@ fn identify(
     let id_for_admission = admission::caller_id(&id);
     let mut peer = Peer::new(Some(preface), Some(id), assumed);
     peer.knows_offers = knows_offers;
+    peer.passes_bytes = !is_http;
     peer.confirmation = stream.confirmation();
     let application = RefCell::new(application);
     let service = match called {

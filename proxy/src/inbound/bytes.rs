@@ -33,6 +33,8 @@ use crate::{
 const RESTRICTED_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a denied connection stays open for the client's sidecar to read the denial.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a connection to an HTTP port waits to learn whether the application listens.
+const LISTEN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves a client whose sidecar, if it has any, is not one of this mesh. It gets a reset if the port does not accept it.
 pub(super) async fn serve_stream<S>(worker: Rc<Worker>, caller: Caller, client: S, first_bytes_timeout: Duration)
@@ -52,6 +54,9 @@ where
 
 /// Serves a client of a port that terminates TLS.
 pub(super) async fn serve_tls(worker: Rc<Worker>, mut caller: Caller, mut client: Box<dyn Transport>) {
+    if refuse_if_http_is_down(&worker, &caller).await {
+        return;
+    }
     confirm(&mut client).await;
     match port_tls::terminate(&worker, &mut caller, client).await {
         Ok(client) => serve_bytes(worker, caller, client, Duration::ZERO).await,
@@ -77,6 +82,10 @@ where
     }
     match application.protocol {
         Protocol::Http | Protocol::Http2 | Protocol::Grpc => {
+            // It is boxed, so that an open connection keeps no room for it.
+            if Box::pin(refuse_if_http_is_down(&worker, &caller)).await {
+                return;
+            }
             confirm(&mut client).await;
             proxy_http(worker, caller, client).await;
         }
@@ -105,6 +114,24 @@ where
             }
         }
     }
+}
+
+/// Records a refusal and returns true if a client's sidecar waits for its confirmation, but nothing listens at the HTTP port.
+/// That sidecar does not read the responses, so a 503 would never tell it that this pod is down.
+async fn refuse_if_http_is_down(worker: &Worker, caller: &Caller) -> bool {
+    let application = caller.application.borrow().clone();
+    let is_http = matches!(application.protocol, Protocol::Http | Protocol::Http2 | Protocol::Grpc);
+    if !is_http || !caller.peer.confirmation.is_awaited() || caller.arrival(&application).check_peer(worker).is_err() {
+        return false;
+    }
+    // The connection is not kept for the first request, because it would block a server with one thread. An application
+    // that is slow to accept is busy, and not down.
+    let connected = tokio::time::timeout(LISTEN_CHECK_TIMEOUT, Server::connect(worker, &application)).await;
+    let Ok(Server { stream: Err(error), began }) = connected else { return false };
+    let mut record = caller.record(worker, &application);
+    set_connection_failure(&mut record, &error);
+    record_end(worker, record, began);
+    true
 }
 
 /// Tells the sidecar of a client that its connection stands, by the metadata that a flush sends. That happens once the
@@ -216,18 +243,26 @@ where
     let ending = match server.stream {
         Ok(stream) => copy(worker, (caller, application), &permit, &mut record, client, stream).await,
         Err(error) => {
-            (record.flag, record.details.failure) =
-                (Some(ResponseFlag::UpstreamConnectionFailure), Some(error.to_string().into()));
+            set_connection_failure(&mut record, &error);
             Ending::Refused
         }
     };
-    record.duration = server.began.elapsed();
+    record_end(worker, record, server.began);
+    ending
+}
+
+fn set_connection_failure(record: &mut Record, error: &io::Error) {
+    record.flag = Some(ResponseFlag::UpstreamConnectionFailure);
+    record.details.failure = Some(error.to_string().into());
+}
+
+fn record_end(worker: &Worker, mut record: Record, began: Instant) {
+    record.duration = began.elapsed();
     let mut telemetry = worker.telemetry.borrow_mut();
     if record.opened.is_none() {
         telemetry.record_opened(&mut record);
     }
     telemetry.record_closed(&record);
-    ending
 }
 
 async fn copy(

@@ -341,6 +341,8 @@ async fn send(
     let name = &worker.shared.config.common.name;
     let detail = format!("the application of {name} does not respond: {}", error.detail);
     let mut response = Response { reset: error.reset, ..error_response(record, error.flag, &detail) };
+    // A client that keeps its connection to this pod has to connect again to learn that the pod is down.
+    response.is_last |= !error.is_sent && caller.peer.passes_bytes;
     if error.is_on_new_connection() && caller.peer.knows_offers {
         response.headers.append(NEW_CONNECTION, b"1");
     }

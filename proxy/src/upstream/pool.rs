@@ -53,6 +53,8 @@ pub(crate) struct Peer {
     pub(crate) usage: Usage,
     /// True if it is a proxy that makes and declines offers.
     pub(crate) knows_offers: bool,
+    /// True if it is a proxy that passes the connection of its client on unread.
+    pub(crate) passes_bytes: bool,
     /// What the peer waits for, if it is the client of a TCP connection.
     pub(crate) confirmation: Confirmation,
     /// True if the peer is a server whose policies have denied the TCP connection.
@@ -71,6 +73,7 @@ impl Peer {
             upstream,
             usage,
             knows_offers: false,
+            passes_bytes: false,
             confirmation: Confirmation::default(),
             has_denied: false,
         }

@@ -39,6 +39,11 @@ type Validate = fn(&Bytes) -> io::Result<()>;
 pub(crate) struct Confirmation(Weak<OnceLock<Bytes>>);
 
 impl Confirmation {
+    /// Returns true if a client waits for it.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
     /// Makes the next flush send the denial. Returns false if no client waits for a confirmation.
     pub(crate) fn deny(&self) -> bool {
         let Some(replacement) = self.0.upgrade() else { return false };
