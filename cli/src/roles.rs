@@ -91,7 +91,8 @@ pub fn run(role: RoleCommand) -> Result<()> {
 fn app_config_from_pod() -> Result<isthmus_demo::AppConfig> {
     let name = std::env::var("HOSTNAME").context("HOSTNAME is not set; Kubernetes sets it to the name of the pod")?;
     let cluster = std::env::var("CLUSTER").unwrap_or_else(|_| "here".into());
-    Ok(isthmus_demo::AppConfig::from_pod_name(&name, cluster.parse()?)?)
+    let config = isthmus_demo::AppConfig::from_pod_name(&name, cluster.parse()?)?;
+    Ok(isthmus_demo::AppConfig { address: isthmus_runtime::listen::wildcard(), ..config })
 }
 
 /// Returns a runtime for components that mostly wait.

@@ -22,10 +22,7 @@ mod stream;
 mod trace;
 mod views;
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use axum::{
     Router,
@@ -34,7 +31,7 @@ use axum::{
     routing::get,
 };
 pub use isthmus_api::dashboard::{RELAYED_PAGE_TYPE, guard, refusal};
-use isthmus_mesh::ports;
+use isthmus_mesh::{family, ports};
 use isthmus_runtime::{admin::Certificates, drain::Drain, http1, listen};
 use tokio::{net::TcpListener, task::JoinSet};
 
@@ -81,7 +78,7 @@ impl Dashboard {
             .merge(Actions { access: Arc::clone(&access), calls, observer }.routes())
             .fallback(async || Refusal::new(StatusCode::NOT_FOUND, "the API has no such route"));
         // Port forwarding leads to 127.0.0.1 of a pod.
-        let local = if is_in_pod { Ipv4Addr::LOCALHOST.into() } else { common.local_address() };
+        let local = if is_in_pod { family::LOCALHOST } else { common.local_address() };
         if let Some(listener) = bind(SocketAddr::new(local, ports::DASHBOARD)) {
             tasks.spawn(http1::serve(
                 listener,

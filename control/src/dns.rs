@@ -88,8 +88,9 @@ async fn follow(
             Clients::ClusterDns { .. } if compiled.partial => {}
             Clients::ClusterDns { has_cluster_proxy } => {
                 let local_cluster = settings.cluster.clone();
+                let families = imports::families_of_pods(&compiled.resources);
                 let imports = compiled.imports.clone();
-                zone.set(HostTable::new(ImportedServices { imports, local_cluster, has_cluster_proxy }));
+                zone.set(HostTable::new(ImportedServices { imports, local_cluster, has_cluster_proxy, families }));
             }
         }
     }

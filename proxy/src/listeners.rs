@@ -97,23 +97,11 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
     let (common, capture) = (&worker.shared.config.common, worker.shared.config.capture);
     // Requests at the explicit proxy are sent in the name of this workload, so it cannot be reached from outside. A pod
     // has its loopback address for itself. On a host, other users have it too.
-    let address = if capture.is_some() { listen::loopback(common.address) } else { common.local_address() };
+    let addresses = if capture.is_some() { listen::loopbacks() } else { vec![common.local_address()] };
     let users = Rc::new(ApplicationUsers::new(&worker.shared)?);
-    accept(&worker, users.guard(bind(SocketAddr::new(address, ports::EXPLICIT_PROXY))?), {
-        let users = Rc::clone(&users);
-        move |worker, stream| {
-            let is_allowed = users.allow(&stream);
-            async move {
-                if is_allowed {
-                    // Just after the start, a known service would get a 404, which clients do not retry.
-                    let _ = tokio::time::timeout(CONFIGURATION_WAIT, worker.shared.until_configured()).await;
-                    serve_outbound_http(worker, Rc::new(ClientEntry::ExplicitProxy), stream).await;
-                } else {
-                    application_users::refuse_http(&worker, stream).await;
-                }
-            }
-        }
-    });
+    for address in addresses {
+        listen_as_explicit_proxy(&worker, Rc::clone(&users), SocketAddr::new(address, ports::EXPLICIT_PROXY))?;
+    }
     let acceptor = mesh_acceptor(&worker);
     let handshake_slots = Slots::new(MAX_HANDSHAKES);
     match capture {
@@ -135,6 +123,26 @@ async fn run_sidecar(worker: Rc<Worker>, drain: Drain) -> Result<(), Error> {
     if capture.is_none() {
         frontends::follow(&worker, users, &drain).await;
     }
+    Ok(())
+}
+
+fn listen_as_explicit_proxy(
+    worker: &Rc<Worker>,
+    users: Rc<ApplicationUsers>,
+    address: SocketAddr,
+) -> Result<(), Error> {
+    accept(worker, users.guard(bind(address)?), move |worker, stream| {
+        let is_allowed = users.allow(&stream);
+        async move {
+            if is_allowed {
+                // Just after the start, a known service would get a 404, which clients do not retry.
+                let _ = tokio::time::timeout(CONFIGURATION_WAIT, worker.shared.until_configured()).await;
+                serve_outbound_http(worker, Rc::new(ClientEntry::ExplicitProxy), stream).await;
+            } else {
+                application_users::refuse_http(&worker, stream).await;
+            }
+        }
+    });
     Ok(())
 }
 

@@ -1,9 +1,13 @@
 //! The names for pods without a sidecar. They resolve to what the ServiceImports and their EndpointSlices say.
 
-use isthmus_config::compile::{Imports, ServiceImport};
+use std::net::IpAddr;
+
+use isthmus_config::compile::{Imports, Resources, ServiceImport};
 use isthmus_mesh::{
+    clusterset_ip,
+    family::Families,
     mcs::{PodName, ServicePort},
-    model::Pod,
+    model::{Pod, Resource},
     name::{ClusterName, HostScope, ServiceName},
 };
 use isthmus_runtime::dns::{Host, PodHost, PodLookup, Port, Services, Target};
@@ -12,11 +16,29 @@ pub(super) struct ImportedServices {
     pub(super) imports: Imports,
     pub(super) local_cluster: ClusterName,
     pub(super) has_cluster_proxy: bool,
+    /// `None`: no pod is in the mesh.
+    pub(super) families: Option<Families>,
+}
+
+/// Returns the families of the cluster's pod network, which any pod of the mesh shows.
+pub(super) fn families_of_pods(resources: &Resources) -> Option<Families> {
+    let (_, resource) = resources.with_prefix("workload/").next()?;
+    let Resource::Workload(pod) = resource.as_ref() else { return None };
+    Some(Families::of(pod.address.ip(), pod.second_address))
+}
+
+/// Returns the addresses for the pods of this cluster. Only with a single stack can an import have a family that they lack.
+fn in_families(addresses: &[IpAddr], families: Option<Families>) -> Vec<IpAddr> {
+    let Some(families) = families.filter(|families| !families.is_dual_stack()) else { return addresses.to_vec() };
+    match addresses.iter().copied().find(|address| clusterset_ip::is_virtual(*address)).map(clusterset_ip::to_ipv4) {
+        Some(IpAddr::V4(address)) => clusterset_ip::in_families(address, families.of_virtual_address(false)),
+        _ => families.select(addresses.to_vec()),
+    }
 }
 
 impl ImportedServices {
     fn pod_host(&self, import: &ServiceImport, pod: &Pod) -> PodHost {
-        let addresses = import.pod_ips(pod, &self.local_cluster, self.has_cluster_proxy).to_vec();
+        let addresses = in_families(import.pod_ips(pod, &self.local_cluster, self.has_cluster_proxy), self.families);
         PodHost { name: pod.name.clone(), addresses }
     }
 }
@@ -33,7 +55,7 @@ impl Services for ImportedServices {
     fn host(&self, service: &ServiceName, scope: HostScope) -> Option<Host> {
         let import = self.imports.get(service).filter(|_| scope == HostScope::ClusterSet)?;
         if !import.properties.headless {
-            let target = Target::Addresses(import.ips(self.has_cluster_proxy).to_vec());
+            let target = Target::Addresses(in_families(import.ips(self.has_cluster_proxy), self.families));
             return Some(Host { target, ports: import.carried_ports().map(Port::of_service).collect() });
         }
         let mut pods: Vec<_> = import.pods.iter().map(|pod| self.pod_host(import, pod)).collect();
@@ -57,5 +79,20 @@ impl Services for ImportedServices {
             Some(PodLookup::Found(self.pod_host(import, pod), pod_ports(import)))
         };
         found().unwrap_or(PodLookup::Missing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_with_one_family_gets_its_own_form_of_every_import() {
+        let [ipv4, ipv6, virtual_ipv4, virtual_ipv6] =
+            ["10.0.0.1", "fd00::1", "242.0.0.1", "fd49:7374:686d::f200:1"].map(|text| text.parse::<IpAddr>().unwrap());
+        assert_eq!(in_families(&[virtual_ipv4], Some(Families::of(ipv6, None))), [virtual_ipv6]);
+        assert_eq!(in_families(&[virtual_ipv6], Some(Families::of(ipv4, None))), [virtual_ipv4]);
+        assert_eq!(in_families(&[virtual_ipv6], Some(Families::of(ipv4, [ipv6]))), [virtual_ipv6]);
+        assert_eq!(in_families(&[ipv4, ipv6], Some(Families::of(ipv6, None))), [ipv6]);
     }
 }

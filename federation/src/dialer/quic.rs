@@ -5,14 +5,10 @@
 
 mod socket;
 
-use std::{
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use isthmus_base::tls;
+use isthmus_types::family;
 use quinn::{
     ClientConfig, ConnectionError, Endpoint, EndpointConfig, RecvStream, SendStream, TokioRuntime, TransportConfig,
     VarInt, crypto::rustls::QuicClientConfig,
@@ -33,8 +29,7 @@ pub(super) async fn connect(
 ) -> io::Result<(Join<RecvStream, SendStream>, Duration)> {
     let mut config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(tls).map_err(io::Error::other)?));
     config.transport_config(Arc::new(transport_config()));
-    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = Arc::new(Socket(UdpSocket::bind(SocketAddr::new(any, 0)).await?));
+    let socket = Arc::new(Socket(UdpSocket::bind(SocketAddr::new(family::unspecified(address.ip()), 0)).await?));
     let endpoint = Endpoint::new_with_abstract_socket(EndpointConfig::default(), None, socket, Arc::new(TokioRuntime))?;
     let connecting = endpoint.connect_with(config, address, server_name).map_err(io::Error::other)?;
     let connection = connecting.await.map_err(explain)?;

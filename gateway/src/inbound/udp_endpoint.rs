@@ -6,12 +6,13 @@
 use std::{
     collections::BTreeSet,
     io::{self, Read},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::SocketAddr,
     time::Duration,
 };
 
 use bytes::Bytes;
 use isthmus_mesh::{
+    family,
     model::Endpoint,
     name::{EndpointId, ServiceName},
 };
@@ -211,9 +212,7 @@ impl Search {
 
 impl Connected {
     fn open(context: &Context, endpoint: Selected, payloads: &[Bytes]) -> io::Result<Self> {
-        let any: IpAddr =
-            if endpoint.address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = std::net::UdpSocket::bind((any, 0))?;
+        let socket = std::net::UdpSocket::bind((family::unspecified(endpoint.address.ip()), 0))?;
         socket.set_nonblocking(true)?;
         socket.connect(endpoint.address)?;
         let connected = Self { endpoint, socket: UdpSocket::from_std(socket)? };

@@ -1,11 +1,12 @@
 //! Opens sockets. A listener without `SO_REUSEPORT` is also a lock, because two processes cannot bind its address. With
-//! it, the workers of one process share an address.
+//! it, the workers of one process share an address. The families of listeners follow the rule of [`family`].
 
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+use isthmus_types::family;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -37,19 +38,32 @@ pub fn tcp_shared(address: SocketAddr) -> io::Result<TcpListener> {
 /// # Errors
 /// As [`tcp`], and if the capability is missing.
 pub fn tcp_all_interfaces(port: u16, transparent: bool) -> io::Result<Vec<TcpListener>> {
-    let four = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
-    let six = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
     let open = |address| all_interfaces(address, transparent).map_err(|error| explain(address, "tcp", error));
-    let mut listeners = vec![open(four)?];
-    // Without IPv6 in the kernel, no connections can arrive over it.
-    match open(six) {
-        Ok(listener) => listeners.push(listener),
-        Err(error) if matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied) => {
-            return Err(error);
-        }
-        Err(error) => tracing::debug!(%error, "no IPv6"),
-    }
-    Ok(listeners)
+    wildcards(port).map(open).collect()
+}
+
+/// Returns the loopback addresses that exist in the network of the calling thread.
+#[must_use]
+pub fn loopbacks() -> Vec<IpAddr> {
+    family::LOOPBACKS.into_iter().filter(|address| exists(*address)).collect()
+}
+
+/// Returns the address at which one socket of this module serves all interfaces, in every family that the kernel has.
+#[must_use]
+pub fn wildcard() -> IpAddr {
+    let ipv6 = Ipv6Addr::UNSPECIFIED.into();
+    if exists(ipv6) { ipv6 } else { Ipv4Addr::UNSPECIFIED.into() }
+}
+
+/// Returns a port of all interfaces, once for each family that the kernel has.
+fn wildcards(port: u16) -> impl Iterator<Item = SocketAddr> {
+    let addresses = family::LOOPBACKS.into_iter().map(family::unspecified);
+    addresses.filter(|address| exists(*address)).map(move |address| SocketAddr::new(address, port))
+}
+
+/// Returns false for `::` under `ipv6.disable=1`, and for `::1` under the sysctl `disable_ipv6` too.
+fn exists(address: IpAddr) -> bool {
+    address.is_ipv4() || std::net::UdpSocket::bind((address, 0)).is_ok()
 }
 
 /// Returns the loopback address of the same family.
@@ -82,19 +96,14 @@ pub fn udp_shared(address: SocketAddr) -> io::Result<UdpSocket> {
 /// # Errors
 /// As [`tcp`].
 pub fn udp_all_interfaces(port: u16) -> io::Result<Vec<UdpSocket>> {
-    let mut sockets = vec![udp_shared(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port))?];
-    let six = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port);
-    let open_six = || {
-        let socket = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
-        socket.set_only_v6(true)?;
-        UdpSocket::from_std(bind_udp(socket, six, true)?)
+    let open = |address: SocketAddr| {
+        let socket = new_socket(address, Type::DGRAM, Protocol::UDP)?;
+        if address.is_ipv6() {
+            socket.set_only_v6(true)?;
+        }
+        UdpSocket::from_std(bind_udp(socket, address, true)?)
     };
-    match open_six() {
-        Ok(socket) => sockets.push(socket),
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(explain(six, "udp", error)),
-        Err(error) => tracing::debug!(%error, "no IPv6"),
-    }
-    Ok(sockets)
+    wildcards(port).map(|address| open(address).map_err(|error| explain(address, "udp", error))).collect()
 }
 
 /// As [`udp`] and [`udp_shared`], but returns the standard library's type, which quinn needs. The socket is
@@ -122,8 +131,17 @@ fn all_interfaces(address: SocketAddr, transparent: bool) -> io::Result<TcpListe
     listen(socket, address)
 }
 
+fn new_socket(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
+    // Otherwise the sysctl `bindv6only` would decide whether `::` takes IPv4 too.
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    Ok(socket)
+}
+
 fn tcp_socket(address: SocketAddr, shared: bool) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    let socket = new_socket(address, Type::STREAM, Protocol::TCP)?;
     // A restarted role can bind while connections of the old process linger. On Linux, a live listener is still
     // exclusive.
     socket.set_reuse_address(true)?;
@@ -139,7 +157,7 @@ fn listen(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn udp_socket(address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
-    bind_udp(Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?, address, shared)
+    bind_udp(new_socket(address, Type::DGRAM, Protocol::UDP)?, address, shared)
 }
 
 fn bind_udp(socket: Socket, address: SocketAddr, shared: bool) -> io::Result<std::net::UdpSocket> {
@@ -195,5 +213,14 @@ mod tests {
         tcp_shared(first.local_addr().unwrap()).unwrap();
         let first = udp_shared("127.0.0.1:0".parse().unwrap()).unwrap();
         udp_shared(first.local_addr().unwrap()).unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_wildcard_serves_every_loopback_address() {
+        let listener = tcp(SocketAddr::new(wildcard(), 0)).unwrap();
+        assert_eq!(loopbacks()[0], family::LOCALHOST);
+        for address in loopbacks() {
+            std::net::TcpStream::connect((address, listener.local_addr().unwrap().port())).unwrap();
+        }
     }
 }

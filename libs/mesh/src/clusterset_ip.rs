@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use crate::{changed_keys::changed_keys, hash::fnv1a, mcs::PodName, name::ServiceName};
+use crate::{changed_keys::changed_keys, family::IpFamily, hash::fnv1a, mcs::PodName, name::ServiceName};
 
 /// The range of all ClusterSet IPs, as network and prefix length. It is reserved (RFC 1112), so nothing else uses it,
 /// and packets to it never leave a workload, because its sidecar redirects them.
@@ -15,13 +15,24 @@ pub const CIDR: (Ipv4Addr, u8) = (Ipv4Addr::new(242, 0, 0, 0), 8);
 /// ambiguous where the networks of clusters overlap.
 pub const POD_CIDR: (Ipv4Addr, u8) = (Ipv4Addr::new(243, 0, 0, 0), 8);
 
-/// The range of the IPv6 forms of both ([`to_ipv6`]): unique local addresses (RFC 4193) whose id spells "Isthm".
+/// The range of the IPv6 forms of virtual addresses ([`to_ipv6`]): unique local addresses (RFC 4193) whose id
+/// spells "Isthm".
 pub const IPV6_CIDR: (Ipv6Addr, u8) = (Ipv6Addr::new(0xfd49, 0x7374, 0x686d, 0, 0, 0, 0, 0), 96);
 
-/// Returns the IPv6 form of an address in [`CIDR`] or [`POD_CIDR`], which ends with the IPv4 address.
+/// Returns the IPv6 form of a virtual address, which ends with the IPv4 address.
 #[must_use]
 pub fn to_ipv6(address: Ipv4Addr) -> Ipv6Addr {
     Ipv6Addr::from_bits(IPV6_CIDR.0.to_bits() | u128::from(address.to_bits()))
+}
+
+/// Returns the forms of a virtual address in these families.
+#[must_use]
+pub fn in_families(address: Ipv4Addr, families: &[IpFamily]) -> Vec<IpAddr> {
+    let form = |family: &IpFamily| match family {
+        IpFamily::V4 => IpAddr::V4(address),
+        IpFamily::V6 => IpAddr::V6(to_ipv6(address)),
+    };
+    families.iter().map(form).collect()
 }
 
 /// Returns the IPv4 form of an address in [`IPV6_CIDR`], and any other address unchanged.

@@ -52,6 +52,6 @@ pub mod telemetry;
 pub mod workload_name;
 
 pub use isthmus_types::{
-    changed_keys, duration, escape, failover_policy, mcs, name, objective, persistent_map, ports, selector,
+    changed_keys, duration, escape, failover_policy, family, mcs, name, objective, persistent_map, ports, selector,
     service_address, split, statement,
 };

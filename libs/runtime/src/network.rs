@@ -7,12 +7,12 @@ mod resolver;
 
 use std::{
     fmt, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     os::fd::OwnedFd,
     sync::Arc,
 };
 
-use isthmus_mesh::interception::SIDECAR_ID;
+use isthmus_mesh::{family, interception::SIDECAR_ID};
 pub use isthmus_wire::node::SocketKind;
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
@@ -132,8 +132,7 @@ impl Network {
     /// # Errors
     /// Fails if there is no socket, or no route.
     pub async fn connect_udp(&self, to: SocketAddr) -> io::Result<UdpSocket> {
-        let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = self.bind_udp(SocketAddr::new(any, 0)).await?;
+        let socket = self.bind_udp(SocketAddr::new(family::unspecified(to.ip()), 0)).await?;
         socket.connect(to).await?;
         Ok(socket)
     }

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | [`name`] | names of clusters, trust domains and services, SPIFFE identities, localities: a type for each |
 //! | [`ports`], [`service_address`] | the well-known ports; addresses of services on the machine of a local mesh |
+//! | [`family`] | the rule that chooses between IPv4 and IPv6 |
 //! | [`duration`], [`escape`] | the text format of durations; users' text in terminals, logs and metrics |
 //! | [`certificates`] | certificates, keys and roots as text |
 //! | [`changed_keys`](mod@changed_keys), [`persistent_map`] | what differs between two versions of a map; a map whose versions share the rest |
@@ -20,6 +21,7 @@ pub mod changed_keys;
 pub mod duration;
 pub mod escape;
 pub mod failover_policy;
+pub mod family;
 pub mod mcs;
 pub mod name;
 pub mod objective;

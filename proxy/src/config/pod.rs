@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, fmt, net::IpAddr, path::PathBuf, str::FromStr, time::Duration};
 
 use isthmus_mesh::{
+    family,
     interception::{CALL_FROM_POD_ADDRESS, InterceptionMode},
     model::{CapturedPorts, ingress::Topology, istio},
     name::{self, Locality, TrustDomain},
@@ -203,7 +204,7 @@ fn common(inputs: &mut Inputs<'_>) -> Option<Common> {
     // A missing address is reported by [`parse_config`].
     let address: IpAddr = inputs.environment.get("POD_IP").and_then(|text| text.parse().ok())?;
     // The address of a pod can be reached from outside, so the admin port listens on loopback.
-    let admin = Some(isthmus_runtime::listen::loopback(address).into());
+    let admin = Some(family::LOCALHOST.into());
     let (state_dir, enrolment) = (PathBuf::from(STATE_DIR), None);
     Some(Common { mesh: mesh?, cluster: cluster?, locality, name: name?, address, state_dir, enrolment, admin, log })
 }

@@ -6,9 +6,9 @@ use std::{error::Error, io, net::SocketAddr, time::Duration};
 use axum::body::Body;
 use http::{HeaderMap, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use isthmus_mesh::family;
 use isthmus_runtime::{
     errors,
-    listen::loopback,
     logs::OnChange,
     metrics::{Application, Format, Pending},
 };
@@ -84,12 +84,16 @@ impl Scraper {
 
     /// Istio scrapes `localhost`, so an application in a pod may listen there only.
     async fn connect(&self) -> io::Result<TcpStream> {
-        match self.dial.connect(&Network::default()).await {
-            Err(_) if self.is_pod => {
-                Network::default().connect((loopback(self.dial.to.ip()), self.dial.to.port()).into()).await
+        let network = Network::default();
+        let connected = self.dial.connect(&network).await;
+        if connected.is_err() && self.is_pod {
+            for loopback in family::LOOPBACKS {
+                if let Ok(stream) = network.connect((loopback, self.dial.to.port()).into()).await {
+                    return Ok(stream);
+                }
             }
-            connected => connected,
         }
+        connected
     }
 }
 

@@ -6,7 +6,7 @@
 //! virtual addresses, and all other queries go to the cluster's own DNS. In both cases, hosts of ServiceEntries that have an address are answered too.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
 };
 
@@ -15,12 +15,13 @@ use isthmus_mesh::{
     mcs::PodName,
     name::{HostScope, ServiceName},
     ports,
-    request::external_hosts::{ExternalHost, is_automatic},
+    request::external_hosts::ExternalHost,
     service_address,
 };
 use isthmus_runtime::{
     dns::{self, Fetch, Host, HostTable, PodLookup, Services, Upstream, Zone},
     drain::Drain,
+    listen,
 };
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -56,21 +57,15 @@ async fn serve_captured(shared: &Arc<Shared>, drain: &Drain) {
     if let Err(error) = &upstream {
         tracing::error!(%error, "the application can resolve names of the mesh only");
     }
-    let (zone, upstream) = (Zone::clusterset_only(), upstream.ok());
+    let zone = Zone::clusterset_only();
+    let upstream = upstream.ok();
     let serve = |loopback: IpAddr| {
         dns::serve_forwarding(SocketAddr::new(loopback, ports::DNS), zone.clone(), upstream.clone(), drain.clone())
+            .inspect_err(|error| tracing::error!(%error, "cannot serve DNS to the application"))
+            .ok()
     };
-    let ipv6 = async {
-        match serve(Ipv6Addr::LOCALHOST.into()) {
-            Ok(serving) => serving.await,
-            // A pod without IPv6 sends no queries over it.
-            Err(error) => tracing::debug!(%error, "cannot serve DNS over IPv6"),
-        }
-    };
-    match serve(Ipv4Addr::LOCALHOST.into()) {
-        Ok(serving) => drop(tokio::join!(serving, ipv6, update_zone(shared, AnswerMode::ClusterSetIps, &zone, drain))),
-        Err(error) => tracing::error!(%error, "cannot serve DNS to the application"),
-    }
+    let serving = join_all(listen::loopbacks().into_iter().filter_map(serve));
+    tokio::join!(serving, update_zone(shared, AnswerMode::ClusterSetIps, &zone, drain));
 }
 
 /// Serves the redirected queries of an ambient pod, on sockets in its network. It ends only when it is dropped.
@@ -100,11 +95,12 @@ async fn update_zone(shared: &Arc<Shared>, mode: AnswerMode, zone: &Zone, drain:
     loop {
         changes.mark_unchanged();
         let snapshot = shared.snapshot.load_full();
-        if served_version != Some(snapshot.names_version)
+        let version = (snapshot.names_version, snapshot.families());
+        if served_version != Some(version)
             && let Some(table) = build_table(mode, &snapshot, CurrentServices(Arc::clone(shared)))
         {
             zone.set(table);
-            served_version = Some(snapshot.names_version);
+            served_version = Some(version);
         }
         drop(snapshot);
         tokio::select! {
@@ -123,17 +119,13 @@ fn build_table(mode: AnswerMode, snapshot: &Snapshot, services: impl Services) -
 
 /// Returns the addresses of the host of a ServiceEntry. Without any, the next DNS server answers for it.
 fn addresses(mode: AnswerMode, snapshot: &Snapshot, host: &ExternalHost) -> Vec<IpAddr> {
-    let mut addresses = snapshot.external_hosts.dns_addresses(host);
+    let addresses = snapshot.external_hosts.dns_addresses_in(host, snapshot.families());
     match mode {
         AnswerMode::SidecarListeners(workload) if !addresses.is_empty() => {
             let index = snapshot.summary(&host.service).and_then(|service| service.address_index);
             Vec::from_iter(index.and_then(|index| service_address::on_workload(workload, index)).map(IpAddr::V4))
         }
-        _ => {
-            // A pod without IPv4 has no route to an automatic address.
-            addresses.retain(|address| snapshot.has_ipv4() || !is_automatic(*address));
-            addresses
-        }
+        _ => addresses,
     }
 }
 

@@ -1,9 +1,14 @@
 //! The hosts of ServiceEntries and the ExternalNames. What they mean depends on a workload's [`Viewpoint`], so they are
 //! read once for each viewpoint in the process.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
-use isthmus_mesh::{name::ServiceName, persistent_map::PersistentMap, request::external_hosts::ExternalHosts};
+use isthmus_mesh::{
+    family::Families, name::ServiceName, persistent_map::PersistentMap, request::external_hosts::ExternalHosts,
+};
 use isthmus_runtime::dns::ExternalAddresses;
 use parking_lot::Mutex;
 
@@ -17,8 +22,8 @@ use super::{
 pub(super) struct Externals {
     entries: PersistentMap<ServiceName, Arc<Entry>>,
     pub(super) addresses: AddressIndex,
-    /// The answers of DNS, for workloads without an IPv4 address and with one. It is replaced when a name changes.
-    pub(super) dns_addresses: Arc<[OnceLock<ExternalAddresses>; 2]>,
+    /// The answers of DNS, by the families of the workload. It is replaced when a name changes.
+    pub(super) dns_addresses: Arc<Mutex<BTreeMap<Families, ExternalAddresses>>>,
 }
 
 impl Externals {

@@ -160,6 +160,10 @@ fn every_address_of_an_import_leads_to_it() {
     let of_proxy: IpAddr = "10.96.9.9".parse().unwrap();
     assert_eq!(target(&proxy.apply([])), Target::Addresses(vec![ipv4]));
     let snapshot = proxy.apply([import(json!({ "has_ipv6": true, "proxy_ips": [of_proxy] }))]);
+    assert_eq!(target(&snapshot), Target::Addresses(vec![ipv4]), "the workload has no IPv6");
+    let ports = isthmus_mesh::model::CapturedPorts::AllExcept([].into());
+    let snapshot = proxy.apply([json!({ "kind": "workload", "id": "db-9.shop", "address": "127.2.11.1:15006",
+        "second_address": "fd00::9", "identity": "spiffe://here.mesh.test/ns/shop/sa/db", "ports": ports })]);
     assert_eq!(target(&snapshot), Target::Addresses(vec![ipv4, ipv6]));
     for address in [ipv4, ipv6, of_proxy] {
         let destination = snapshot.resolve(SocketAddr::new(address, 80));
@@ -168,6 +172,16 @@ fn every_address_of_an_import_leads_to_it() {
     let udp = json!([{ "port": { "port": 53, "protocol": "UDP" } }]);
     let snapshot = proxy.apply([import(json!({ "ports": udp, "proxy_ips": [of_proxy] }))]);
     assert_eq!(target(&snapshot), Target::Addresses(vec![of_proxy]), "datagrams are not captured");
+}
+
+#[test]
+fn a_workload_with_ipv6_alone_gets_no_ipv4_address() {
+    let mut common = common();
+    common.address = "fd00::9".parse().unwrap();
+    let snapshot = Proxy(Builder::new(common, 1).with_addressing(Addressing::Captured)).apply([service(json!({}))]);
+    assert_eq!(target(&snapshot), Target::Addresses(vec!["fd49:7374:686d::f200:1".parse().unwrap()]));
+    let automatic = clusterset_ip::to_ipv6([240, 240, 0, 1].into());
+    assert!(matches!(snapshot.resolve((automatic, 80).into()), Destination::Unknown), "a ServiceEntry may have it");
 }
 
 #[test]

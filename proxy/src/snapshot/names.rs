@@ -99,13 +99,12 @@ impl Snapshot {
         }
     }
 
-    /// Returns the forms of a virtual address. The sidecar connects to endpoints of any family, so there is always a form
-    /// of the workload's own family.
+    /// Returns the forms of a virtual address that the workload has a route to.
     pub(super) fn in_families(&self, address: IpAddr, import: Option<&Import>) -> Vec<IpAddr> {
-        let has_ipv6 = import.is_some_and(|import| import.has_ipv6) || !self.has_ipv4();
+        let has_ipv6 = import.is_some_and(|import| import.has_ipv6);
         match address {
-            IpAddr::V4(ipv4) if has_ipv6 && self.context.addressing == Addressing::Captured => {
-                vec![address, clusterset_ip::to_ipv6(ipv4).into()]
+            IpAddr::V4(ipv4) if self.context.addressing == Addressing::Captured => {
+                clusterset_ip::in_families(ipv4, self.families().of_virtual_address(has_ipv6))
             }
             _ => vec![address],
         }

@@ -10,6 +10,7 @@ use isthmus_mesh::{
     mcs::PodName,
     model::{Endpoint, port_protocol},
     name::{HostScope, ServiceName},
+    request::external_hosts::is_automatic,
     statement::Protocol,
 };
 
@@ -60,8 +61,9 @@ impl Snapshot {
             };
         }
         let is_imported = |name, port| self.entry(name).is_some_and(|entry| self.imports(entry, port));
-        let mut destination =
-            if clusterset_ip::is_virtual(to.ip()) { Destination::Unassigned } else { Destination::Unknown };
+        // The IPv6 form of an automatic address shares its range with the ClusterSet IPs.
+        let is_of_import = clusterset_ip::is_virtual(to.ip()) && !is_automatic(address);
+        let mut destination = if is_of_import { Destination::Unassigned } else { Destination::Unknown };
         for (name, (state, index, port), has_sidecar) in self.endpoints_at(to) {
             match (is_imported(name, port), has_sidecar) {
                 (true, true) => return Destination::Workload(state, index, port),

@@ -1,17 +1,14 @@
 //! `/workload` on the admin port: the proxy's own settings, which `isthmus explain` needs beside its resources.
 
-use std::{
-    net::{IpAddr, Ipv4Addr},
-    sync::Arc,
-};
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{Json, Router, routing::get};
 use isthmus_mesh::{
+    family,
     model::proxy::{FixedListener, Proxy},
     name::ClusterDomain,
     ports,
 };
-use isthmus_runtime::listen;
 
 use crate::config::{Config, labels::Labels};
 
@@ -41,7 +38,7 @@ pub(crate) fn fixed_listeners(config: &Config) -> Vec<FixedListener> {
 fn sidecar_listeners(Config { common, capture, listeners, .. }: &Config) -> Vec<FixedListener> {
     let at = |ip: IpAddr, port, purpose: &str| FixedListener { address: (ip, port).into(), purpose: purpose.into() };
     let (own, outer) = match capture {
-        Some(_) => (listen::loopback(common.address), Ipv4Addr::UNSPECIFIED.into()),
+        Some(_) => (family::LOCALHOST, family::unspecified(common.address)),
         None => (common.local_address(), common.address),
     };
     let mut all = vec![at(outer, ports::INBOUND, "inbound"), at(own, ports::EXPLICIT_PROXY, "explicit HTTP proxy")];

@@ -7,6 +7,7 @@ use std::{
     ops::RangeInclusive,
 };
 
+use isthmus_mesh::family;
 use isthmus_runtime::network::Network;
 use tokio::net::TcpStream;
 
@@ -36,8 +37,7 @@ fn must_bind(own: IpAddr, to: SocketAddr) -> bool {
 
 /// Asks the kernel which source it would choose. No packet is sent.
 fn preferred_source(to: SocketAddr) -> io::Result<IpAddr> {
-    let any = if to.is_ipv4() { IpAddr::from([0u8; 4]) } else { IpAddr::from([0u8; 16]) };
-    let socket = UdpSocket::bind((any, 0))?;
+    let socket = UdpSocket::bind((family::unspecified(to.ip()), 0))?;
     socket.connect(to)?;
     Ok(socket.local_addr()?.ip())
 }

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use futures_util::future::join_all;
+use isthmus_mesh::family;
 use isthmus_output::stdout;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -78,7 +79,7 @@ async fn query_zone() -> Result<()> {
     let resolv_conf = fs::read_to_string("/etc/resolv.conf").context("cannot read /etc/resolv.conf")?;
     let server = resolv_conf.lines().find_map(|line| line.strip_prefix("nameserver")?.trim().parse::<IpAddr>().ok());
     let server = server.context("the pod has no nameserver")?;
-    let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
+    let socket = UdpSocket::bind((family::unspecified(server), 0)).await?;
     socket.connect((server, DNS_PORT)).await?;
     for query in ZONE_QUERIES {
         socket.send(query).await?;

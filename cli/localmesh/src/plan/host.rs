@@ -3,11 +3,12 @@
 
 use std::{
     fmt,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     str::FromStr,
 };
 
-use isthmus_mesh::ports;
+use isthmus_mesh::{family, ports};
+use isthmus_runtime::listen;
 use serde::{Deserialize, Serialize};
 
 /// The longest DNS name.
@@ -42,17 +43,11 @@ impl PublicAddress {
     pub fn listen_address(&self) -> SocketAddr {
         let address = match self.host.parse::<IpAddr>() {
             Ok(address) if address.is_loopback() => address,
-            Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
-            Err(_) if has_dual_stack() => Ipv6Addr::UNSPECIFIED.into(),
-            Ok(IpAddr::V4(_)) | Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+            Ok(address) => family::unspecified(address),
+            Err(_) => listen::wildcard(),
         };
         SocketAddr::new(address, self.port)
     }
-}
-
-/// Returns true if the kernel has IPv6, and its IPv6 sockets take IPv4 too.
-fn has_dual_stack() -> bool {
-    std::fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|setting| setting.trim() == "0")
 }
 
 impl FromStr for PublicAddress {
@@ -88,7 +83,7 @@ mod tests {
     #[test]
     fn a_public_address_has_a_port_and_a_place_to_listen() {
         let parse = |text: &str| text.parse::<PublicAddress>().map(|at| format!("{at} {}", at.listen_address()));
-        let all = if has_dual_stack() { "[::]" } else { "0.0.0.0" };
+        let all = if listen::wildcard().is_ipv6() { "[::]" } else { "0.0.0.0" };
         assert_eq!(parse("vm.example.com").unwrap(), format!("vm.example.com:15443 {all}:15443"));
         assert_eq!(parse("192.0.2.7:443").unwrap(), "192.0.2.7:443 0.0.0.0:443");
         assert_eq!(parse("2001:db8::7").unwrap(), "[2001:db8::7]:15443 [::]:15443");

@@ -2,13 +2,16 @@
 
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use isthmus_http::ReadAhead;
-use isthmus_mesh::name::{ClusterName, SpiffeId};
+use isthmus_mesh::{
+    family,
+    name::{ClusterName, SpiffeId},
+};
 use isthmus_wire::tunnel::{Header, Purpose};
 use rustls_pki_types::ServerName;
 use tokio::{
@@ -106,11 +109,7 @@ async fn connect_and_greet(context: &Context, target: &Target, attempt: usize) -
 /// one, and so follows a machine whose address changes.
 pub(crate) fn source_address(own: IpAddr, peer: IpAddr) -> IpAddr {
     let can_reach = own.is_ipv4() == peer.is_ipv4() && (peer.is_loopback() || !own.is_loopback());
-    match peer {
-        _ if can_reach => own,
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    }
+    if can_reach { own } else { family::unspecified(peer) }
 }
 
 async fn over_quic(context: &Context, peer: SpiffeId, address: SocketAddr) -> Result<Connected, DialError> {

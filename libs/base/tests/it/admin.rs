@@ -60,7 +60,9 @@ async fn scripts_for_istio_wait_for_a_sidecar_on_localhost_and_their_quit_does_n
     for (address, path) in probes {
         assert!(request(address, "HEAD", path).await.starts_with("HTTP/1.1 200"), "{address}{path}");
     }
-    assert!(request(on_admin, "GET", "/ready").await.ends_with("LIVE\n"));
+    for loopback in isthmus_base::listen::loopbacks() {
+        assert!(request(SocketAddr::new(loopback, on_admin.port()), "GET", "/ready").await.ends_with("LIVE\n"));
+    }
     assert!(request(on_admin, "GET", "/server_info").await.contains(r#""state":"LIVE""#));
     for address in [on_admin, agent] {
         assert!(request(address, "POST", "/quitquitquit").await.starts_with("HTTP/1.1 200"), "{address}");

@@ -9,6 +9,8 @@ use std::{
 use ipnet::IpNet;
 
 use crate::{
+    clusterset_ip,
+    family::Families,
     hash::fnv1a,
     model::{HostDefinition, Service},
     name::ServiceName,
@@ -141,7 +143,8 @@ impl ExternalHosts {
     /// Returns the hosts of the smallest block that has this address and a host with this port.
     pub fn at(&self, to: SocketAddr) -> impl Iterator<Item = &ExternalHost> {
         let has_port = move |host: &&Arc<ExternalHost>| host.ports.contains_key(&to.port());
-        let blocks = self.prefix_lengths.iter().rev().filter_map(|length| IpNet::new(to.ip(), *length).ok());
+        let address = clusterset_ip::to_ipv4(to.ip());
+        let blocks = self.prefix_lengths.iter().rev().filter_map(|length| IpNet::new(address, *length).ok());
         let mut lists = blocks.filter_map(|block| self.by_block.get(&block.trunc()));
         let hosts = lists.find(|hosts| hosts.iter().any(|host| has_port(&host)));
         hosts.into_iter().flatten().filter(has_port).map(Arc::as_ref)
@@ -168,6 +171,7 @@ impl ExternalHosts {
     /// Returns the host that has this automatic address.
     #[must_use]
     pub fn with_automatic_address(&self, address: IpAddr) -> Option<&ExternalHost> {
+        let address = clusterset_ip::to_ipv4(address);
         self.by_block.get(&address.into())?.iter().map(Arc::as_ref).find(|host| host.automatic_address)
     }
 
@@ -182,15 +186,28 @@ impl ExternalHosts {
         let written = host.addresses.iter().filter(|block| block.prefix_len() == block.max_prefix_len());
         written.map(IpNet::addr).chain(self.automatic.get(&host.service).copied().map(IpAddr::V4)).collect()
     }
+
+    /// Returns [`Self::dns_addresses`] for a workload with these families.
+    #[must_use]
+    pub fn dns_addresses_in(&self, host: &ExternalHost, families: Families) -> Vec<IpAddr> {
+        let forms = |address| match address {
+            IpAddr::V4(ipv4) if is_automatic(address) => {
+                clusterset_ip::in_families(ipv4, families.of_virtual_address(false))
+            }
+            _ => vec![address],
+        };
+        families.select(self.dns_addresses(host).into_iter().flat_map(forms).collect())
+    }
 }
 
 fn ipv4_address(block: &IpNet) -> Option<Ipv4Addr> {
     if let IpNet::V4(block) = block { Some(block.addr()) } else { None }
 }
 
-/// Returns true if the address is in [`AUTOMATIC_CIDR`].
+/// Returns true for an address in [`AUTOMATIC_CIDR`], and for its IPv6 form.
 #[must_use]
 pub fn is_automatic(address: IpAddr) -> bool {
+    let address = clusterset_ip::to_ipv4(address);
     IpNet::new(AUTOMATIC_CIDR.0.into(), AUTOMATIC_CIDR.1).is_ok_and(|range| range.contains(&address))
 }
 
@@ -262,5 +279,16 @@ mod tests {
             assert!(is_automatic(address));
             assert_eq!(after.find(SocketAddr::new(address, 80), None), Some(&**host));
         }
+    }
+
+    #[test]
+    fn with_ipv6_alone_the_automatic_address_is_of_ipv6_and_leads_to_its_host() {
+        let hosts = [host("db.test", Protocol::Tcp, "automatic")];
+        let index = ExternalHosts::new(&hosts, &ExternalHosts::default());
+        let families = Families::of("fd00::1".parse().unwrap(), None);
+        let [address] = index.dns_addresses_in(&hosts[0], families)[..] else { panic!("one address") };
+        assert!(address.is_ipv6() && is_automatic(address));
+        assert_eq!(index.find(SocketAddr::new(address, 80), None), Some(&*hosts[0]));
+        assert_eq!(index.with_automatic_address(address), Some(&*hosts[0]));
     }
 }

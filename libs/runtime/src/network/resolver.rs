@@ -13,6 +13,7 @@ use hickory_resolver::{
     config::{LookupIpStrategy, NameServerConfig, ResolveHosts, ResolverConfig, ServerOrderingStrategy},
     net::runtime::{RuntimeProvider, TokioHandle, TokioTime, iocompat::AsyncIoTokioAsStd},
 };
+use isthmus_mesh::family;
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::{SocketKind, Sockets};
@@ -38,14 +39,25 @@ impl PodResolver {
         Self { sockets, nameservers, search_domains, resolver: OnceLock::new() }
     }
 
-    /// Returns the addresses of a host, those of IPv4 first.
+    /// Returns the addresses of a host, those of IPv4 first if the pod has a route to them (RFC 6724, 6, rule 1).
     pub(super) async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         let resolver = self.resolver.get_or_init(|| self.build());
         let resolver = resolver.as_ref().map_err(|reason| io::Error::other(reason.clone()))?;
         let found = resolver.lookup_ip(host).await.map_err(io::Error::other)?;
         let mut addresses: Vec<_> = found.iter().map(|address| SocketAddr::new(address, port)).collect();
         addresses.sort_by_key(SocketAddr::is_ipv6);
+        if let [first @ SocketAddr::V4(_), .., SocketAddr::V6(_)] = *addresses.as_slice()
+            && self.lacks_route(first).await
+        {
+            addresses.sort_by_key(SocketAddr::is_ipv4);
+        }
         Ok(addresses)
+    }
+
+    /// Asks the kernel. No packet is sent.
+    async fn lacks_route(&self, to: SocketAddr) -> bool {
+        let Ok(socket) = self.sockets.udp(SocketAddr::new(family::unspecified(to.ip()), 0)).await else { return false };
+        socket.connect(to).await.is_err()
     }
 
     fn build(&self) -> Result<Box<Resolver<Provider>>, String> {

@@ -122,10 +122,7 @@ impl Exports<'_> {
             addresses: pod.addresses,
             name,
         };
-        let in_family = |family: &IpFamily| match family {
-            IpFamily::V4 => clusterset_ip.map(IpAddr::V4),
-            IpFamily::V6 => clusterset_ip.map(clusterset_ip::to_ipv6).map(IpAddr::V6),
-        };
+        let in_families = |address| clusterset_ip::in_families(address, &properties.ip_families);
         let clusters = self.clusters(merged, endpoints);
         let conflicts = merged.conflicts.clone();
         if properties.headless {
@@ -133,7 +130,7 @@ impl Exports<'_> {
             return ServiceImport { clusterset_ips: vec![], proxy_ips: vec![], pods, clusters, conflicts, properties };
         }
         ServiceImport {
-            clusterset_ips: properties.ip_families.iter().filter_map(in_family).collect(),
+            clusterset_ips: clusterset_ip.map(in_families).unwrap_or_default(),
             proxy_ips: proxy_ips(None),
             pods: vec![],
             clusters,
