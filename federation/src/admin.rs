@@ -11,7 +11,7 @@ use axum::{
     routing::{get, post},
 };
 use isthmus_base::wall_clock::unix_ms;
-use isthmus_wire::federation::PeerDetails;
+use isthmus_wire::{federation::PeerDetails, signing::key_fingerprint};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -263,12 +263,15 @@ async fn status(State(member): State<PendingMember>) -> Result<Json<Value>, Refu
                 peer.problem = format!("{}; {}", found.text, found.remedy);
             }
             let text = |text: String| Some(text).filter(|text| !text.is_empty());
+            let fingerprint = |key: &[u8]| (!key.is_empty()).then(|| key_fingerprint(key));
             json!({
                 "cluster": record.cluster, "trust_domain": record.trust_domain, "addresses": peer.addresses,
                 "raft_id": record.raft_id, "operator": record.operator, "ejected": record.ejected,
                 "issuer": record.issuer, "excluded": member.exclusion_of(&record.cluster),
                 "declines_vote": member.store.declines_vote(&record.cluster),
                 "leaving": member.is_leaving(&record.cluster),
+                "key": fingerprint(&record.federation_key), "announced_key": fingerprint(&record.announced_key),
+                "retiring_key": fingerprint(&record.retiring_key),
                 "applied": peer.applied, "lag": peer.lag, "carrier": text(peer.carrier),
                 "round_trip_us": peer.round_trip_us, "dial_error": text(peer.dial_error), "problem": text(peer.problem),
             })

@@ -31,6 +31,8 @@ pub const CLOCK_HEADER: &str = "isthmus-clock";
 const NEW_TOKEN_REMEDY: &str = "make a new one with `isthmus token create` in a cluster of the mesh";
 /// The words with which an issuer refuses what may be a copy of a cluster.
 const STILL_RUNNING: &str = "is still running with the same key";
+/// The words with which an issuer refuses a key that a rotation has replaced.
+const RETIRED_KEY: &str = "has a federation key that a rotation has retired";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn unix_now() -> u64 {

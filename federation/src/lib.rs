@@ -1,7 +1,7 @@
 //! The federation: a Raft-replicated store that clusters share without sharing keys.
 //!
 //! Raft trusts its leader, and in a small mesh every cluster is a voter. So a log entry proves nothing by itself. Each
-//! cluster has a federation key, which its join entry fixes, and every member verifies each statement with it before
+//! cluster has a federation key, which its join entry names, and every member verifies each statement with it before
 //! applying it. A compromised member can stop writes, and cannot forge anything.
 //!
 //! ```text

@@ -144,7 +144,9 @@ impl LogCheck {
             state.index = stated.index;
         }
         state.excluded = self.local_exclusion().unwrap_or_default();
-        if (LogState { signature: vec![], ..stated.clone() }) != state {
+        let has_changed = (LogState { signature: vec![], ..stated.clone() }) != state;
+        // The last signature may be that of a key which a rotation has replaced.
+        if has_changed || signing::verify_log_state(&stated, &key.public()).is_err() {
             key.sign_log_state(&mut state);
             *stated = state;
         }

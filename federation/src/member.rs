@@ -12,8 +12,10 @@ mod dial;
 mod exclusion;
 mod intervals;
 mod introduction;
+mod keys;
 mod local_ejection;
 mod own_statements;
+mod progress;
 mod propose;
 mod quorum;
 mod raft_membership;
@@ -22,6 +24,7 @@ mod repair;
 mod requests;
 mod restore;
 mod revoke;
+mod rotation;
 mod standing;
 mod start;
 mod statements;
@@ -35,9 +38,10 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
-use isthmus_base::{drain::Drain, errors::root_cause, identity::Identity};
+use isthmus_base::{drain::Drain, errors::root_cause, federation_key::KeyRing, identity::Identity};
 use isthmus_wire::{
     federation::{MemberDetails, SignedStatement},
     signing::FederationKey,
@@ -87,7 +91,7 @@ pub struct Member {
     pub config: Config,
     /// The certificate of the member, and the roots that it trusts.
     pub identity: Identity,
-    /// The federation key of the cluster.
+    /// The federation key with which the member was opened. [`Member::signing_key`] follows rotations.
     pub key: FederationKey,
     /// The sessions with other members.
     pub sessions: Sessions,
@@ -104,6 +108,11 @@ pub struct Member {
     /// The addresses to advertise if the configuration has none.
     default_advertise: Mutex<Vec<String>>,
     address_hints: AddressHints,
+    keys: Mutex<KeyRing>,
+    /// What is wrong with the local federation key.
+    key_problem: Mutex<Option<Refusal>>,
+    /// Allows one step of a rotation at a time.
+    last_key_change: tokio::sync::Mutex<Option<rotation::AppliedChange>>,
     /// Why dialling has failed, by cluster.
     dial_errors: Mutex<BTreeMap<String, DialErrors>>,
     /// When the last heartbeat of the local control went to the other members.
@@ -155,7 +164,10 @@ impl Member {
             address_hints: AddressHints::load(config.common.state_dir.join("addresses.json")),
             config,
             identity,
+            keys: Mutex::new(KeyRing::new(key.clone())),
             key,
+            key_problem: Mutex::default(),
+            last_key_change: tokio::sync::Mutex::default(),
             sessions: Sessions::default(),
             store: StatementStore::default(),
             summaries: Summaries::default(),
@@ -187,10 +199,12 @@ impl Member {
             superseded: Default::default(),
             drain,
         });
+        member.check_keys(Duration::ZERO);
         member.load_local_ejections()?;
         member.load_consent()?;
         member.resume().await?;
         tokio::spawn(details::report_until_joined(Arc::clone(&member)));
+        tokio::spawn(keys::watch_keys(Arc::clone(&member)));
         Ok(member)
     }
 
@@ -235,7 +249,7 @@ impl Member {
     /// # Errors
     /// As [`Member::write`].
     pub(crate) async fn change_membership(&self, change: MembershipChange) -> Result<(), Refusal> {
-        self.write(change.sign(&self.mesh(), self.cluster(), &self.key)).await
+        self.write(change.sign(&self.mesh(), self.cluster(), &self.signing_key())).await
     }
 
     /// Waits until Raft stops by itself, and returns the reason: the disk failed, or the leader sent data that does not

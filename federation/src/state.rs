@@ -9,8 +9,10 @@ mod apply;
 mod command;
 mod describe;
 mod generation;
+mod key_change;
 mod membership;
 mod plan;
+mod rotation;
 mod shared;
 mod shared_tokens;
 mod snapshot;
@@ -32,6 +34,7 @@ pub(crate) use self::shared_tokens::SharedToken;
 pub use self::{
     command::{Blob, Command, CommandResponse},
     generation::Generation,
+    key_change::{KeyChange, KeyStep},
     membership::MembershipChange,
     plan::{Agreement, Plan},
     statements::{verified_write, version_of},
@@ -69,6 +72,10 @@ pub struct State {
     shared_tokens: shared_tokens::SharedTokens,
     /// The federation keys of ejected clusters.
     ejected_keys: BTreeSet<Blob>,
+    /// The federation keys that rotations have replaced.
+    retired_keys: BTreeSet<Vec<u8>>,
+    /// The positions in the history at which each cluster has changed the key of its current installation.
+    key_changes: BTreeMap<String, Vec<usize>>,
     /// Counts the changes of the operators.
     operators_generation: u64,
     last_raft_id: u64,
@@ -190,7 +197,10 @@ impl State {
         let applied = match &command {
             Command::Bootstrap { mesh, record } => self.bootstrap(mesh, record),
             Command::Join { token, record } => self.join(token, record),
-            Command::ChangeMembership { change } => self.apply_membership_change(change),
+            Command::ChangeMembership { change } => match command.key_change() {
+                Some((signed, step)) => self.change_key(&signed, step),
+                None => self.apply_membership_change(change),
+            },
             Command::Statements { statements } => return (CommandResponse::Applied, self.apply_statements(statements)),
         };
         match applied {
@@ -229,6 +239,6 @@ impl State {
 
     fn key_of_signer(&self, statement: &SignedStatement) -> Option<&[u8]> {
         let member = self.member(&statement.cluster).filter(|member| !member.ejected && statement.mesh == self.mesh)?;
-        Some(&member.federation_key)
+        Some(member.key_for(statement))
     }
 }

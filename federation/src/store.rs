@@ -90,7 +90,7 @@ impl Inner {
     fn key_of_signer(&self, statement: &SignedStatement) -> Option<&[u8]> {
         let member =
             self.members.get(&statement.cluster).filter(|member| !member.ejected && statement.mesh == self.mesh)?;
-        Some(&member.federation_key)
+        Some(member.key_for(statement))
     }
 
     /// Returns true if this very statement is the latest under its key.
@@ -116,6 +116,17 @@ impl Inner {
         self.statements.remove(cluster);
         self.cards.remove(cluster);
         self.heartbeats.remove(cluster);
+    }
+
+    /// Forgets what a key has signed that the member no longer has. Its addresses stay, because they lead to the rest.
+    fn forget_ended_keys(&mut self, member: &MemberRecord) {
+        if let Some(statements) = self.statements.get_mut(&member.cluster) {
+            statements.retain_accepted(member);
+        }
+        self.heartbeats.remove(&member.cluster);
+        if member.second_key().is_none() {
+            self.roots_at_join.remove(&member.raft_id);
+        }
     }
 
     /// Stores a verified statement, and tells the watchers.
@@ -194,19 +205,22 @@ impl StatementStore {
     pub fn update_member(&self, mesh: &str, mut record: MemberRecord) {
         let mut inner = self.inner.lock();
         inner.mesh = mesh.to_owned();
-        if let Some(ahead) = inner.members_ahead.get(&record.cluster).filter(|ahead| ahead.raft_id >= record.raft_id) {
-            let ejected = ahead.ejected || record.ejected && record.federation_key == ahead.federation_key;
+        if let Some(ahead) = inner.members_ahead.get(&record.cluster).filter(|ahead| !ahead.is_older_than(&record)) {
+            let ejected = ahead.ejected || record.ejected && record.installation_key() == ahead.installation_key();
             record = MemberRecord { ejected, ..ahead.clone() };
         }
-        record.ejected |= inner.local_ejections.get(&record.cluster) == Some(&record.federation_key);
+        record.ejected |= inner.local_ejections.get(&record.cluster).is_some_and(|key| record.is_known_by(key));
         let known = inner.members.get(&record.cluster);
-        // A member that catches up finds join entries of earlier installations in the log. Raft ids only grow.
-        if known.is_some_and(|known| *known == record || known.raft_id > record.raft_id) {
+        // A member that catches up finds join entries of earlier installations and with earlier keys in the log.
+        if known.is_some_and(|known| *known == record || record.is_older_than(known)) {
             return;
         }
-        let reinstalled = known.is_some_and(|old| old.federation_key != record.federation_key);
+        let reinstalled = known.is_some_and(|old| old.installation_key() != record.installation_key());
+        let has_other_keys = known.is_some_and(|old| !old.accepted_keys().eq(record.accepted_keys()));
         if record.ejected || reinstalled {
             inner.forget_statements(&record.cluster);
+        } else if has_other_keys {
+            inner.forget_ended_keys(&record);
         }
         inner.members.insert(record.cluster.clone(), record.clone());
         inner.history.record(Event::Member(record));
@@ -219,8 +233,8 @@ impl StatementStore {
         let earlier = std::mem::replace(&mut inner.members_ahead, ahead);
         for (cluster, record) in &earlier {
             let current = inner.members_ahead.get(cluster).or_else(|| state.member(cluster));
-            if current.is_none_or(|current| current.raft_id < record.raft_id) {
-                // The log has decided against this join. Only a snapshot takes a member away from the watchers.
+            if current.is_none_or(|current| current.is_older_than(record)) {
+                // The log has decided against this change. Only a snapshot takes a member away from the watchers.
                 inner.members.remove(cluster);
                 inner.forget_statements(cluster);
                 inner.history.restart();

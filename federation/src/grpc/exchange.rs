@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use isthmus_wire::federation::{
-    ControlCall, ControlResponse, Done, ExchangeEvent, LocalRoots, MemberTrust, RevokeTokenRequest, SignedSummary,
-    SubscribeRequest, exchange_event::Event, exchange_server::Exchange, session_frame::Body,
+    ControlCall, ControlResponse, Done, ExchangeEvent, LocalRoots, MemberTrust, RevokeTokenRequest, RotateKeyRequest,
+    RotateKeyResponse, SignedSummary, SubscribeRequest, exchange_event::Event, exchange_server::Exchange,
+    session_frame::Body,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -57,6 +58,12 @@ impl Exchange for Service {
     async fn sync_trust(&self, request: Request<LocalRoots>) -> Result<Response<MemberTrust>, Status> {
         self.check_is_control(&request)?;
         Ok(Response::new(self.0.sync_trust(request.into_inner().roots)))
+    }
+
+    async fn rotate_key(&self, request: Request<RotateKeyRequest>) -> Result<Response<RotateKeyResponse>, Status> {
+        self.check_is_control(&request)?;
+        let response = self.0.rotate_key(request.get_ref()).await;
+        response.map(Response::new).map_err(|refusal| Status::failed_precondition(refusal.to_string()))
     }
 
     async fn revoke_token(&self, request: Request<RevokeTokenRequest>) -> Result<Response<Done>, Status> {

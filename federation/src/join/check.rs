@@ -11,10 +11,10 @@ use isthmus_wire::{
 };
 use rustls_pki_types::CertificateDer;
 
-use super::NEW_TOKEN_REMEDY;
+use super::{NEW_TOKEN_REMEDY, RETIRED_KEY};
 use crate::{
     error::Refusal,
-    state::{Generation, SharedToken, State, TokenRecord},
+    state::{Blob, Generation, SharedToken, State, TokenRecord},
     token,
 };
 
@@ -57,7 +57,11 @@ pub(super) fn check_claim(
         return Err(Refusal::new(error, "use a token of this mesh"));
     }
     let token = state.token(&request.token_id).ok_or_else(|| {
-        Refusal::new(format!("token {} is not known to this mesh", request.token_id), NEW_TOKEN_REMEDY)
+        let mut error = format!("token {} is not known to this mesh", request.token_id);
+        if state.member(local_cluster).is_some_and(|issuer| issuer.key_version > 0) {
+            error += &format!(", or is void because {local_cluster} has rotated its federation key since");
+        }
+        Refusal::new(error, NEW_TOKEN_REMEDY)
     })?;
     if token.issuer != local_cluster {
         let error = format!("the token was issued by {}, not by {}", token.issuer, local_cluster);
@@ -71,6 +75,10 @@ pub(super) fn check_claim(
     signing::verify_join_request(request).map_err(|error| {
         Refusal::new(error.to_string(), "sign the request with the federation key that it contains")
     })?;
+    if state.is_retired(&request.federation_key) {
+        let remedy = "restore its current key, or remove this installation and join with a new token";
+        return Err(Refusal::new(format!("{} {RETIRED_KEY}", request.cluster), remedy));
+    }
     let claim = match shared {
         Some(shared) => check_shared_token(state, shared, request, now)?,
         None => check_own_token(state, token, request, now)?,
@@ -85,12 +93,17 @@ fn check_own_token(state: &State, token: &TokenRecord, request: &JoinRequest, no
         return refuse(format!("the token is for cluster {}, not for {}", token.cluster, request.cluster));
     }
     match (&token.redeemed_by, state.member(&request.cluster)) {
-        (Some(key), Some(member)) if key.0 == request.federation_key => check_same_member(member, request),
+        (Some(key), Some(member)) if is_redeemer(state, key, member, request) => check_same_member(member, request),
         (Some(_), _) => refuse(format!("token {} was used already", request.token_id)),
         (None, _) if state.revoked_by(&request.token_id).is_some() => refuse("the token was revoked".into()),
         (None, _) if token.expires < now => refuse("the token has expired".into()),
         (None, _) => Ok(Claim::OwnToken),
     }
+}
+
+/// Returns true if the request comes from the cluster that has redeemed a token with `key`, which it may have rotated since.
+fn is_redeemer(state: &State, key: &Blob, member: &MemberRecord, request: &JoinRequest) -> bool {
+    key.0 == request.federation_key || (state.is_retired(&key.0) && member.federation_key == request.federation_key)
 }
 
 fn check_shared_token(state: &State, token: &SharedToken, request: &JoinRequest, now: u64) -> Result<Claim, Refusal> {
@@ -160,6 +173,13 @@ fn check_cluster(state: &State, local_cluster: &str, mesh: &str, request: &JoinR
     if !request.knows_takeovers && state.takeovers().next().is_some() {
         let error = format!("this mesh has had a takeover, which the release of {} cannot verify", request.cluster);
         return Err(Refusal::new(error, "upgrade that cluster to 0.4.0 first, then join again with the same token"));
+    }
+    if !request.knows_key_changes && state.has_key_changes() {
+        let error = format!(
+            "a federation key of this mesh was rotated, which the release of {} cannot verify",
+            request.cluster
+        );
+        return Err(Refusal::new(error, "upgrade that cluster to 0.5.0 first, then join again with the same token"));
     }
     match state.members().find(|member| shares_ca_key(member, request)) {
         None => Ok(()),

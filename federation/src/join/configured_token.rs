@@ -59,7 +59,7 @@ async fn issue(member: &Member, token: SharedToken) -> Result<SharedToken, Refus
         return Err(Refusal::new(error, "`isthmus federation status` names the missing voters"));
     }
     let token = SharedToken { id: token::random_id()?, ..token };
-    member.write(token.sign(&member.mesh(), member.cluster(), &member.key)).await?;
+    member.write(token.sign(&member.mesh(), member.cluster(), &member.signing_key())).await?;
     member.wait_for_state(|state| state.token(&token.id).map(drop)).await?;
     tracing::info!(id = token.id, clusters = token.clusters, max = token.max_clusters, "a join secret has new limits");
     Ok(token)

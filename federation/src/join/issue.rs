@@ -53,7 +53,7 @@ pub(crate) async fn issue_token_for(
     } else {
         let hash = token::hash_shared_secret(&token.secret.0);
         let shared = SharedToken { id, hash, clusters, max_clusters, expires, is_configured: false };
-        member.write(shared.sign(&token.mesh, issuer, &member.key)).await?;
+        member.write(shared.sign(&token.mesh, issuer, &member.signing_key())).await?;
     }
     // The token may be redeemed at once, and this member checks it against its own state.
     member.wait_for_state(|state| state.token(&token.id).map(drop)).await?;

@@ -80,7 +80,7 @@ async fn write_join(member: &Member, request: &JoinRequest) -> Result<JoinRespon
             continue;
         }
         let mut record = member_record(request, member.cluster(), raft_id);
-        member.key.countersign_record(&mut record);
+        member.signing_key().countersign_record(&mut record);
         match member.write(Command::Join { token: token.clone(), record: Blob(record.encode_to_vec()) }).await {
             Ok(()) => return member.wait_for_state(|state| response_once_redeemed(state, &token, request)).await,
             // Another cluster was faster. A leader gives its reasons only as text.

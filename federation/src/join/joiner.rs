@@ -7,12 +7,15 @@ use isthmus_types::{
     name::{InvalidName, TrustDomain},
     statement::GatewayAddresses,
 };
-use isthmus_wire::federation::{JoinRequest, JoinResponse, MemberRecord};
+use isthmus_wire::{
+    federation::{JoinRequest, JoinResponse, MemberRecord},
+    signing::FederationKey,
+};
 use prost::Message;
 use rustls_pki_types::CertificateDer;
 use tokio::time::{Instant, timeout_at};
 
-use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, POLL_INTERVAL, parse_refusal, unix_now};
+use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, POLL_INTERVAL, RETIRED_KEY, parse_refusal, unix_now};
 use crate::{
     dialer::{DialErrors, Dialer},
     error::{Error, Refusal},
@@ -85,7 +88,14 @@ pub(super) async fn redeem(member: &Arc<Member>, token: &Token) -> Result<Redeem
         return repeat(member, token).await;
     }
     check_token(member, token)?;
-    let response = send_join_request(member, token).await?;
+    let mut response = send_join_request(member, token, &member.signing_key()).await;
+    // A member that has lost its state during a rotation cannot know how far the rotation has come.
+    if let Some(next) = member.next_key()
+        && response.as_ref().is_err_and(|refusal| refusal.error.contains(RETIRED_KEY))
+    {
+        response = send_join_request(member, token, &next).await;
+    }
+    let response = response?;
     let members = response.members.iter().map(|record| Blob(with_token_roots(record, token).encode_to_vec())).collect();
     let membership_history = membership_history(&response).map_err(|error| {
         let error = format!("the mesh of {} runs a release that this one does not understand: {error}", token.issuer);
@@ -136,7 +146,9 @@ async fn repeat(member: &Member, token: &Token) -> Result<Redeemed, Refusal> {
     let hashes = [token::hash_secret(&token.secret.0), token::hash_shared_secret(&token.secret.0)];
     // A token that was just created may still be on its way to this member.
     let known = member.wait_for_state(|state| hashes.contains(state.token_hash(&token.id)?).then_some(())).await;
-    known.map_err(|_| refuse("the token is of another mesh of that name, or is void since a restore".into()))?;
+    known.map_err(|_| {
+        refuse("the token is of another mesh of that name, or is void since a restore or a rotation".into())
+    })?;
     Ok(Redeemed::Unchanged)
 }
 
@@ -173,7 +185,7 @@ fn with_token_roots(record: &MemberRecord, token: &Token) -> MemberRecord {
     record
 }
 
-async fn send_join_request(member: &Member, token: &Token) -> Result<JoinResponse, Refusal> {
+async fn send_join_request(member: &Member, token: &Token, key: &FederationKey) -> Result<JoinResponse, Refusal> {
     let invalid =
         |error: InvalidName| Refusal::new(format!("the token contains an invalid name: {error}"), NEW_TOKEN_REMEDY);
     let domain: TrustDomain = token.trust_domain.parse().map_err(invalid)?;
@@ -184,7 +196,7 @@ async fn send_join_request(member: &Member, token: &Token) -> Result<JoinRespons
     }
     let addresses = GatewayAddresses::udp_and_tcp(token.addresses.clone());
     let errors = DialErrors::default();
-    let request = join_request(member, token);
+    let request = join_request(member, token, key);
     let started = Instant::now();
     let mut deadline = started + JOIN_TIMEOUT;
     while let Ok(mut connection) = timeout_at(deadline, dialer.connect(&addresses, &errors)).await {
@@ -215,22 +227,23 @@ async fn send_join_request(member: &Member, token: &Token) -> Result<JoinRespons
     ))
 }
 
-fn join_request(member: &Member, token: &Token) -> JoinRequest {
+fn join_request(member: &Member, token: &Token, key: &FederationKey) -> JoinRequest {
     let record = member.local_record("", 0);
     let mut request = JoinRequest {
         mesh: token.mesh.clone(),
         cluster: record.cluster,
         token_id: token.id.clone(),
         secret: token.secret.0.clone(),
-        federation_key: record.federation_key,
+        federation_key: key.public(),
         roots: record.roots,
         addresses: record.addresses,
         trust_domain: record.trust_domain,
         proof: vec![],
         knows_generations: true,
         knows_takeovers: true,
+        knows_key_changes: true,
     };
-    member.key.sign_join_request(&mut request);
+    key.sign_join_request(&mut request);
     request
 }
 

@@ -62,7 +62,7 @@ impl Member {
         let roots = self.identity.trust().roots(&domain).iter().map(|root| root.to_vec()).collect();
         MemberRecord {
             cluster: self.cluster().to_owned(),
-            federation_key: self.key.public(),
+            federation_key: self.signing_key().public(),
             roots,
             addresses: self.advertised_addresses(),
             raft_id,

@@ -52,7 +52,9 @@ impl Member {
     /// Decides whether the sender of a hello gets a session as the member of `cluster`.
     pub(crate) async fn admit(&self, cluster: &str, hello: &SessionHello) -> Result<(), Status> {
         if hello.cluster != cluster || self.is_outdated(hello) {
-            return Err(Status::permission_denied(format!("another installation has joined the mesh as {cluster}")));
+            return Err(Status::permission_denied(format!(
+                "another installation has joined the mesh as {cluster}, or {cluster} has another federation key"
+            )));
         }
         if self.has_rival(hello) {
             self.ask_rival(hello).await?;
@@ -67,18 +69,25 @@ impl Member {
         Ok(())
     }
 
-    /// Returns true if the sender was ejected or replaced. TLS does not notice that if its successor has the same CA.
+    pub(super) fn admitted_hello(&self, cluster: &str) -> Option<SessionHello> {
+        self.admission.admitted.lock().get(cluster).cloned()
+    }
+
+    /// Returns true if the sender was ejected or replaced, or has a retired key. TLS does not notice that if its successor
+    /// has the same CA.
     fn is_outdated(&self, hello: &SessionHello) -> bool {
         let Some(record) = self.store.member(&hello.cluster) else { return true };
+        let is_signed = |state| record.accepted_keys().any(|key| signing::verify_log_state(state, key).is_ok());
+        let lacks_key = || !hello.log.as_ref().is_some_and(is_signed);
         if hello.generation == self.generation().id {
-            return hello.raft_id < record.raft_id;
+            return hello.raft_id < record.raft_id || (record.key_version > 0 && lacks_key());
         }
-        hello.log.as_ref().is_none_or(|state| signing::verify_log_state(state, &record.federation_key).is_err())
+        lacks_key()
     }
 
     /// Returns true if another process has a session under the sender's name, and keeps it if it still runs.
     fn has_rival(&self, hello: &SessionHello) -> bool {
-        let Some(rival) = self.admission.admitted.lock().get(&hello.cluster).cloned() else { return false };
+        let Some(rival) = self.admitted_hello(&hello.cluster) else { return false };
         let is_other = hello.process != 0 && rival.process != 0 && rival.process != hello.process;
         // A process with an older copy of the log gives way, and so does one whose cluster has joined again.
         let has_better_log = self.exclusion_of(&hello.cluster).is_some()
@@ -108,14 +117,14 @@ impl Member {
         if process == self.admission.process || self.is_copy() || self.is_superseded() || self.drain.is_draining() {
             return Body::RivalResponse(vec![]);
         }
-        Body::RivalResponse(self.key.sign_claim(Claim::Original, &[&process.to_be_bytes()]))
+        Body::RivalResponse(self.signing_key().sign_claim(Claim::Original, &[&process.to_be_bytes()]))
     }
 
     /// Withdraws from the mesh if the refusal of a session proves that this process is a copy. It does not return by
     /// itself, because it would then displace an original that merely restarts.
     pub(super) fn handle_refusal(&self, refusal: &Status) {
         let process = self.admission.process.to_be_bytes();
-        if signing::is_claim_signed(Claim::Original, &[&process], refusal.details(), &self.key.public()) {
+        if signing::is_claim_signed(Claim::Original, &[&process], refusal.details(), &self.signing_key().public()) {
             self.admission.withdrawn.cancel();
             self.close_all_sessions();
         }
@@ -159,7 +168,7 @@ impl Member {
         });
     }
 
-    /// Closes the sessions of installations that were ejected or replaced.
+    /// Closes the sessions of installations that were ejected or replaced, and those that a retired key has opened.
     pub(super) fn close_outdated_sessions(&self) {
         self.admission.admitted.lock().retain(|cluster, hello| {
             let is_outdated = self.is_outdated(hello);

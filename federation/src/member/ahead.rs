@@ -74,8 +74,13 @@ impl Member {
     }
 
     /// Applies the known and the offered changes on top of the committed ones.
-    pub(super) fn merge_ahead(&self, offered: Vec<Command>, witness: Option<&str>) {
+    pub(super) fn merge_ahead(&self, mut offered: Vec<Command>, witness: Option<&str>) {
         let Some((_, machine, identity)) = self.raft.get() else { return };
+        if witness.is_none() {
+            // A cluster with a session needs no stranger to announce its key, so that stranger is a thief or a copy.
+            let is_away = |cluster: &str| cluster != self.cluster() && !self.sessions.is_connected(cluster);
+            offered.retain(|command| command.key_change().is_none_or(|(signed, _)| is_away(&signed.cluster)));
+        }
         let mut ahead = self.ahead.lock();
         let has_log = self.has_applied_own_join();
         let committed = if has_log {

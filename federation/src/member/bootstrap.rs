@@ -47,7 +47,7 @@ impl Member {
     pub(super) fn recorded_members(&self) -> Result<Option<KnownMembers>, disk::DiskError> {
         let file = self.config.federation_key.with_file_name(KnownMembers::FILE);
         let known = disk::load_versioned::<KnownMembers>(file, KnownMembers::VERSION)?;
-        Ok(known.filter(|known| known.key.0 == self.key.public()))
+        Ok(known.filter(|known| self.private_key(&known.key.0).is_some()))
     }
 
     /// Checks that control has not recorded other members for this federation key.
@@ -78,7 +78,7 @@ impl Member {
         }
         let mut record = self.local_record(self.cluster(), 1);
         record.operator = true;
-        self.key.countersign_record(&mut record);
+        self.signing_key().countersign_record(&mut record);
         let mesh = self.config.common.mesh.to_string();
         let record = Blob(record.encode_to_vec());
         let command = Command::Bootstrap { mesh: mesh.clone(), record: record.clone() };

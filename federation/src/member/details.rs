@@ -84,6 +84,7 @@ impl Member {
     /// Returns the problems, without those of other clusters that are ejected.
     pub(crate) fn current_problems(&self) -> Vec<MemberProblem> {
         let mut problems = self.problems.list();
+        problems.extend(self.key_problem());
         for record in self.store.members().iter().filter(|record| record.ejected && record.cluster != self.cluster()) {
             problems.retain(|problem| problem.cluster != record.cluster);
         }

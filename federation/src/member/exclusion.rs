@@ -11,7 +11,11 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{Member, intervals::POLL_INTERVAL};
+use super::{
+    Member,
+    intervals::POLL_INTERVAL,
+    progress::{FIRST_COMMANDS, KEY_CHANGES},
+};
 use crate::{
     blocking,
     log_check::LogCheck,
@@ -74,7 +78,7 @@ impl Member {
             mesh: self.mesh(),
             cluster: self.cluster().to_owned(),
             raft_id: self.raft.get().map_or(0, |(_, _, identity)| identity.raft_id),
-            applies: vec![1],
+            applies: vec![FIRST_COMMANDS, KEY_CHANGES],
             log: self.log_state(),
             remembered: self.log_check.get().and_then(|check| check.remembered(cluster)),
             generation: self.generation().id,
@@ -96,12 +100,12 @@ impl Member {
     /// Checks the hello of another member before the session is used.
     pub(crate) fn check_hello(&self, hello: &SessionHello) -> Result<(), Status> {
         let check = self.log_check.get().ok_or_else(|| Status::unavailable("this member has not started yet"))?;
-        check.check_hello(hello, &self.key).map_err(|error| disk_failure(&error))
+        check.check_hello(hello, &self.signing_key()).map_err(|error| disk_failure(&error))
     }
 
     /// Returns the state of this member's log for others.
     pub(super) fn log_state(&self) -> Option<LogState> {
-        let state = self.log_check.get()?.state(&self.key);
+        let state = self.log_check.get()?.state(&self.signing_key());
         state.inspect_err(|error| tracing::warn!(%error, "the state of the Raft log cannot be read")).ok()
     }
 

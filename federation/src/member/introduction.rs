@@ -1,8 +1,8 @@
-//! Lets two members trust each other again when either has missed a new root of the other, or its join.
+//! Lets two members trust each other again when either has missed a new root or key of the other, or its join.
 //!
 //! No session opens between them, so they exchange their trust bundles on a connection on which neither is verified. The
 //! federation key is the lasting identity of a cluster and signs its bundle, so it does not matter who delivers a bundle.
-//! An old bundle loses by its version. A stranger learns certificates of an authority, which are public.
+//! An old bundle loses by its version. A stranger learns certificates of an authority and public keys.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Member;
 use crate::{
     dialer::{DialErrors, Dialer},
-    state::verified_write,
+    state::{Command, KeyChange, verified_write},
     store::{BUNDLE_KEY, Ingested, extension},
 };
 
@@ -41,8 +41,9 @@ impl Member {
 
     async fn introduce_to(&self, cluster: &str) -> Option<()> {
         let record = self.store.member(cluster)?;
-        let mut request = self.introduction();
+        let mut request = Introduction { key_version: Some(record.key_version), ..self.introduction() };
         let response = self.send_introduction(&Dialer::unverified().ok()?, &record, request.clone()).await?;
+        self.learn_key_changes(&response.membership_changes);
         if let Some(bundle) = response.bundle.filter(|bundle| self.is_bundle_of_member(bundle)) {
             self.accept_bundle(&bundle);
         }
@@ -98,6 +99,9 @@ impl Member {
             }
         }
         let mut response = self.introduction();
+        if let Some(known) = request.key_version {
+            response.membership_changes = self.key_changes_after(known);
+        }
         match request.bundle.as_ref().filter(|bundle| self.is_bundle_of_member(bundle)) {
             // The cluster has a session, so the caller is a copy of it.
             Some(bundle) if self.sessions.is_connected(&bundle.cluster) => {}
@@ -111,10 +115,32 @@ impl Member {
         response
     }
 
+    /// Returns the encoded changes of the local key that a caller needs to verify the local bundle.
+    fn key_changes_after(&self, known: u64) -> Vec<Vec<u8>> {
+        let encoded = self.with_state(|state| {
+            let changes = state.key_changes_after(self.cluster(), known).take(KeyChange::MAX_AHEAD);
+            changes.filter_map(|change| serde_json::to_vec(change).ok()).collect()
+        });
+        encoded.unwrap_or_default()
+    }
+
+    /// They count in any generation, so a federation that was restored from an older backup learns them too.
+    fn learn_key_changes(&self, encoded: &[Vec<u8>]) {
+        let decoded =
+            encoded.iter().take(KeyChange::MAX_AHEAD).filter_map(|change| serde_json::from_slice(change).ok());
+        let changes: Vec<_> = decoded.filter(|command: &Command| command.key_change().is_some()).collect();
+        if !changes.is_empty() {
+            self.merge_ahead(changes, None);
+        }
+    }
+
     fn is_bundle_of_member(&self, bundle: &SignedStatement) -> bool {
         bundle.key == BUNDLE_KEY
             && bundle.mesh == self.mesh()
-            && self.store.federation_key(&bundle.cluster).is_some_and(|key| verified_write(bundle, &key).is_some())
+            && self
+                .store
+                .member(&bundle.cluster)
+                .is_some_and(|author| verified_write(bundle, author.key_for(bundle)).is_some())
     }
 
     fn accept_bundle(&self, bundle: &SignedStatement) {

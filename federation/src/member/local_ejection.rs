@@ -45,7 +45,8 @@ impl Member {
                 Refusal::new(error, format!("{remedy}; to cut off a compromised cluster at once, add --force"))
             })?;
         }
-        let key = Blob(member.federation_key);
+        // A compromised cluster must not escape by rotating its key.
+        let key = Blob(member.installation_key().to_vec());
         let change = MembershipChange::Eject { cluster: cluster.to_owned(), key: key.clone() };
         let refusal = match self.change_membership(change).await {
             Ok(()) => return Ok(EjectionStatus::Committed),

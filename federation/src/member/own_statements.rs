@@ -17,7 +17,7 @@ const WAIT_FOR_ANY: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Member {
-    /// Returns a snapshot with the statements of the local cluster, once this member has caught up.
+    /// Returns a snapshot with the join entry and the statements of the local cluster, once this member has caught up.
     pub(crate) async fn own_statements(&self) -> WatchEvent {
         // All later statements of the cluster pass through this member, so it waits only once.
         if !self.has_own_statements.load(Ordering::Relaxed) {
@@ -27,9 +27,13 @@ impl Member {
         let own = self.store.by_version(self.cluster());
         let in_force = own.iter().filter(|(_, statement)| !statement.is_deletion);
         let statements: Vec<_> = in_force.filter_map(|(_, statement)| statement.decode()).collect();
-        let settled_keys = self.settled_keys(&statements);
+        let own = self.store.member(self.cluster());
+        // During a rotation, control has to sign everything again.
+        let is_rotating = own.as_ref().is_some_and(|own| own.second_key().is_some());
+        let settled_keys = if is_rotating { vec![] } else { self.settled_keys(&statements) };
+        let members = own.into_iter().collect();
         WatchEvent {
-            event: Some(Event::Snapshot(Snapshot { statements, settled_keys, ..Snapshot::default() })),
+            event: Some(Event::Snapshot(Snapshot { statements, members, settled_keys, ..Snapshot::default() })),
             ..WatchEvent::default()
         }
     }

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Instant};
 use futures_util::{Stream, StreamExt, stream};
 use isthmus_wire::{
     federation::{
-        Done, ProposeResponse, RaftResponse, RepairResponse, SessionFrame, SignedStatement, session_frame::Body,
+        Done, ProgressResponse, ProposeResponse, RaftResponse, RepairResponse, SessionFrame, SignedStatement,
+        session_frame::Body,
     },
     signing::MAX_BATCH,
 };
@@ -145,6 +146,7 @@ impl Member {
             }
             Body::Rival(process) => Some(self.answer_rival(process)),
             Body::SummaryPart(part) => Some(self.handle_summary_part(from, &part)),
+            Body::Progress(_) => Some(Body::ProgressResponse(ProgressResponse { members: self.progress_of_peers() })),
             Body::Ping(_) => Some(Body::Pong(Done {})),
             Body::ControlCall(call) => Some(Body::ControlResponse(self.controls.call(from, call).await)),
             _ => None,

@@ -54,10 +54,11 @@ impl Member {
             state = known.merged_with(state.membership_history()).unwrap_or(known);
             state.apply(Command::Statements { statements });
         }
+        self.check_has_key_of(&state)?;
         let ejected_keys = self.recorded_ejections()?;
         let members = state.members().filter(|member| !member.ejected && member.cluster != self.cluster());
         let (ejected, staying): (Vec<_>, Vec<_>) =
-            members.cloned().partition(|member| ejected_keys.iter().any(|key| key.0 == member.federation_key));
+            members.cloned().partition(|member| ejected_keys.iter().any(|key| member.is_known_by(&key.0)));
         self.check_no_operator_objects(&state, &staying).await?;
         let waiting: Vec<_> = staying.into_iter().map(|member| member.cluster).collect();
         let failed =
@@ -65,16 +66,16 @@ impl Member {
         if state.member(self.cluster()).is_some_and(|member| member.operator) {
             // Earlier releases can join a generation that an operator has begun.
             let generation = token::to_hex(&token::random_bytes(8)?);
-            state.begin_generation(record, generation, &self.key).map_err(failed)?;
+            state.begin_generation(record, generation, &self.signing_key()).map_err(failed)?;
             for member in ejected {
                 let ejection = MembershipChange::Eject { cluster: member.cluster, key: Blob(member.federation_key) };
-                state.apply(ejection.sign(state.mesh(), self.cluster(), &self.key));
+                state.apply(ejection.sign(state.mesh(), self.cluster(), &self.signing_key()));
             }
         } else {
             let lost: Vec<_> = ejected.into_iter().map(|member| member.cluster).collect();
             let plan = state.plan_takeover(&lost, &waiting, &[]).map_err(failed)?;
-            let agreement = state.agree(&plan, record, &self.key).map_err(failed)?;
-            state.take_over(plan, vec![agreement], &self.key).map_err(failed)?;
+            let agreement = state.agree(&plan, record, &self.signing_key()).map_err(failed)?;
+            state.take_over(plan, vec![agreement], &self.signing_key()).map_err(failed)?;
         }
         let identity = self.identity_in(&state);
         if self.is_joined() {
@@ -131,18 +132,27 @@ impl Member {
             let error = format!("{cluster} is not a member of the mesh in the backup");
             return Err(Refusal::new(error, "restore it in a cluster that was a member then"));
         };
-        if earlier.federation_key != self.key.public() {
-            let error = format!("{cluster} has another federation key than in the backup");
-            return Err(Refusal::new(
-                error,
-                "restore its federation key first, or restore the backup in another cluster",
-            ));
+        // A member that has its log adds the rotations that have followed the backup.
+        if self.store.member(cluster).is_none_or(|own| own.installation_key() != earlier.installation_key()) {
+            self.check_has_key_of(state)?;
         }
         let mut record = self.local_record(cluster, 0);
         if record.addresses.is_empty() {
             record.addresses.clone_from(&earlier.addresses);
         }
         Ok(record)
+    }
+
+    fn check_has_key_of(&self, state: &State) -> Result<(), Refusal> {
+        let cluster = self.cluster();
+        if state.member(cluster).is_some_and(|own| own.federation_key == self.signing_key().public()) {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            format!("{cluster} has another federation key than in the backup"),
+            "if the key was rotated, use a later backup; otherwise restore its federation key first, or restore the backup \
+             in another cluster",
+        ))
     }
 
     /// Tells a member of another generation the membership changes that this one knows.

@@ -25,18 +25,19 @@ const ASK_INTERVAL: Duration = Duration::from_secs(2);
 const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 fn verdict(state: &State, cluster: &str, key: &Blob) -> Verdict {
-    let is_joined_with_key = |command: &Command| match command {
+    let has_key = |command: &Command| match command {
         Command::Bootstrap { record, .. } | Command::Join { record, .. } => MemberRecord::decode(record.0.as_slice())
             .is_ok_and(|record| record.cluster == cluster && record.federation_key == key.0),
-        _ => false,
+        _ => command.key_change().is_some_and(|(signed, change)| signed.cluster == cluster && change.key == *key),
     };
     match state.member(cluster) {
         Some(_) if state.is_ejected(key) && state.takeovers().any(|plan| plan.lost.get(cluster) == Some(key)) => {
             Verdict::TakenOver
         }
         Some(_) if state.is_ejected(key) => Verdict::Ejected,
-        Some(member) if member.federation_key == key.0 => Verdict::Member,
-        Some(_) if state.membership_history().iter().any(is_joined_with_key) => Verdict::Replaced,
+        Some(member) if member.accepted_keys().any(|accepted| accepted == key.0) => Verdict::Member,
+        Some(_) if state.is_retired(&key.0) => Verdict::KeyRetired,
+        Some(_) if state.membership_history().iter().any(has_key) => Verdict::Replaced,
         _ => Verdict::Unknown,
     }
 }
@@ -59,8 +60,11 @@ impl Member {
         let roots = TrustRoots::for_domain(&domain, roots.into_iter().map(CertificateDer::from));
         let is_copy = self.is_copy();
         let dialer = if is_copy { self.dialer(record)? } else { Dialer::anonymous(roots, &domain).ok()? };
-        let request =
-            StandingRequest { cluster: self.cluster().to_owned(), federation_key: self.key.public(), is_copy };
+        let request = StandingRequest {
+            cluster: self.cluster().to_owned(),
+            federation_key: self.signing_key().public(),
+            is_copy,
+        };
         let ask = async {
             let connection = dialer.connect(addresses, &DialErrors::default()).await;
             StandingClient::new(connection.channel.clone()).ask(request).await
@@ -91,6 +95,15 @@ impl Member {
             Verdict::TakenOver => format!("the mesh was taken over while {cluster} was lost, and {cluster} is ejected"),
             Verdict::Ejected => format!("{cluster} was ejected from the mesh"),
             Verdict::Replaced => format!("another installation has replaced this one as {cluster}"),
+            Verdict::KeyRetired => {
+                let error = format!("{witness} says that a rotation has retired the federation key of this {cluster}");
+                let remedy = format!(
+                    "if this is a copy or comes from a backup, stop it or give it the current key; if somebody else has \
+                     rotated the key, run `isthmus cluster eject {cluster}` in an administering cluster, and install \
+                     {cluster} again"
+                );
+                return Some(Refusal::new(error, remedy));
+            }
         };
         let remedy = format!(
             "if the administrators of the other clusters confirm that, remove this installation with `isthmus \

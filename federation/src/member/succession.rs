@@ -54,7 +54,11 @@ impl Member {
             state.apply(command.clone());
         }
         for (cluster, key) in self.local_ejections.lock().clone() {
-            state.apply(MembershipChange::Eject { cluster, key }.sign(&self.mesh(), self.cluster(), &self.key));
+            state.apply(MembershipChange::Eject { cluster, key }.sign(
+                &self.mesh(),
+                self.cluster(),
+                &self.signing_key(),
+            ));
         }
         Ok(state)
     }

@@ -27,9 +27,11 @@ impl Member {
         if summary.content.len() > MAX_SUMMARY_SIZE {
             return Err(format!("the summary has {} bytes, and may have {MAX_SUMMARY_SIZE}", summary.content.len()));
         }
-        let key = self.store.federation_key(&summary.cluster).filter(|_| summary.mesh == self.mesh());
-        let key = key.ok_or("the summary is not from a member of this mesh")?;
-        signing::verify_summary(&summary, &key).map_err(|error| error.to_string())?;
+        let author = self.store.member(&summary.cluster).filter(|_| summary.mesh == self.mesh());
+        let author = author.ok_or("the summary is not from a member of this mesh")?;
+        if author.second_key().is_none_or(|key| signing::verify_summary(&summary, key).is_err()) {
+            signing::verify_summary(&summary, &author.federation_key).map_err(|error| error.to_string())?;
+        }
         self.summaries.insert(from, summary);
         if from == self.cluster() {
             self.summaries.published.send_replace(());

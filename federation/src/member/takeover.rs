@@ -150,7 +150,7 @@ impl Member {
         if is_founder && !consent.force {
             record.heir_of = plan.lost.values().map(|key| key.0.clone()).collect();
         }
-        let own = state.agree(plan, record, &self.key).map_err(outdated)?;
+        let own = state.agree(plan, record, &self.signing_key()).map_err(outdated)?;
         let frame = Body::Agreement(serde_json::to_vec(&own).unwrap_or_default());
         let mut received = self.current_agreements();
         let mut agreements = vec![own.clone()];
@@ -164,7 +164,7 @@ impl Member {
             }
         }
         if is_founder && agreements.len() == plan.survivors.len() {
-            state.take_over(plan.clone(), agreements, &self.key).map_err(outdated)?;
+            state.take_over(plan.clone(), agreements, &self.signing_key()).map_err(outdated)?;
             self.replace_log(self.identity_in(&state), Some(state))?;
             tracing::warn!(lost = ?plan.lost.keys(), "all survivors have agreed, and this cluster takes over");
         }

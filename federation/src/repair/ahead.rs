@@ -3,7 +3,7 @@
 //! They are applied to a copy of the committed state, with all checks of the log, and again whenever the log grows. So
 //! they never fork the history, and the log wins every conflict. A peer cannot prove that a change is committed, so a
 //! change counts only if an operator has signed it, or if it is a join that a third member passes on. Otherwise a
-//! compromised member could admit a cluster that no operator sees.
+//! compromised member could admit a cluster that no operator sees. A cluster also vouches for the changes of its own key.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use isthmus_wire::federation::MemberRecord;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
-use crate::state::{Change, Command, State};
+use crate::state::{Change, Command, KeyChange, State};
 
 /// The changes that are ahead of the log, in the order in which they apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,9 @@ impl Ahead {
             if !is_vouched_for(command, &state, witness) && !self.0.contains(command) {
                 continue;
             }
+            if is_too_far_ahead(command, committed) {
+                continue;
+            }
             let Some(change) = state.apply(command.clone()).1.pop() else { continue };
             if let Command::Join { token, .. } = command {
                 redeemed.insert(token);
@@ -77,6 +80,14 @@ impl Ahead {
 struct Replayed {
     commands: Vec<Command>,
     state: State,
+}
+
+/// Every member can sign any number of changes of its key.
+fn is_too_far_ahead(command: &Command, committed: &State) -> bool {
+    command.key_change().is_some_and(|(signed, change)| {
+        let known = committed.member(&signed.cluster).map_or(0, |member| member.key_version);
+        change.key_version.saturating_sub(known) > KeyChange::MAX_AHEAD as u64
+    })
 }
 
 fn is_vouched_for(command: &Command, state: &State, witness: Option<&str>) -> bool {

@@ -66,6 +66,7 @@ impl SessionHandle {
             | Body::SummaryReceipt(_)
             | Body::ControlResponse(_)
             | Body::RepairResponse(_)
+            | Body::ProgressResponse(_)
             | Body::Pong(_)) => {
                 if let Some(peer) = self.sessions.peers.lock().get_mut(&self.cluster) {
                     peer.round_trip.on_response(frame.id, Instant::now());

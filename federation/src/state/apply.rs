@@ -10,7 +10,7 @@ impl State {
         if !self.members.is_empty() {
             return Err(format!("mesh {} exists already; join it with a token", self.mesh));
         }
-        let record = MemberRecord { operator: true, ejected: false, ..decode_record(record)? };
+        let record = MemberRecord { operator: true, ejected: false, ..self.with_known_keys(decode_record(record)?) };
         check_trust_domain(&record, mesh)?;
         signing::verify_record(&record, &record.federation_key).map_err(|error| error.to_string())?;
         mesh.clone_into(&mut self.mesh);
@@ -19,16 +19,17 @@ impl State {
 
     pub(super) fn insert_member(&mut self, record: MemberRecord) -> Vec<Change> {
         self.last_raft_id = self.last_raft_id.max(record.raft_id);
-        if self.member(&record.cluster).is_some_and(|old| old.federation_key != record.federation_key) {
+        if self.member(&record.cluster).is_some_and(|old| old.installation_key() != record.installation_key()) {
             // A reinstalled cluster starts over with version 1. Its old statements have higher versions and would win.
             self.statements.remove(&record.cluster);
+            self.key_changes.entry(record.cluster.clone()).and_modify(Vec::clear);
         }
         self.members.insert(record.cluster.clone(), record.clone());
         vec![Change::Member(record)]
     }
 
     pub(super) fn join(&mut self, id: &str, record: &Blob) -> Result<Vec<Change>, String> {
-        let record = MemberRecord { operator: false, ejected: false, ..decode_record(record)? };
+        let record = MemberRecord { operator: false, ejected: false, ..self.with_known_keys(decode_record(record)?) };
         let token = self.tokens.get(id).ok_or_else(|| format!("token {id} is not known to this mesh"))?;
         if token.cluster != record.cluster {
             return Err(format!("token {id} is for cluster {}, not for {}", token.cluster, record.cluster));
@@ -72,6 +73,9 @@ impl State {
                 "the federation key of {cluster} was ejected; give the cluster a new one, then join again"
             ));
         }
+        if self.is_retired(&key.0) {
+            return Err(format!("a rotation has retired that federation key of {cluster}"));
+        }
         // Otherwise any member could issue a token and replace another cluster's key and roots with its own.
         if self.member(cluster).is_some() && self.check_operator(&record.issuer).is_err() {
             return Err(format!(
@@ -95,7 +99,7 @@ impl State {
             }
             // Earlier releases refuse it too, as a change that they cannot read.
             MembershipChange::TakeOver { .. } => Err("a takeover needs the agreement of this cluster".into()),
-            MembershipChange::Eject { cluster, key } => self.eject(&cluster, key, &author),
+            MembershipChange::Eject { cluster, key } => self.eject(&cluster, &key, &author),
             MembershipChange::SetOperators { clusters, generation } => {
                 self.set_operators(&clusters, generation, &author)
             }
@@ -114,10 +118,10 @@ impl State {
         }
     }
 
-    fn eject(&mut self, cluster: &str, key: Blob, author: &str) -> Result<Vec<Change>, String> {
+    fn eject(&mut self, cluster: &str, key: &Blob, author: &str) -> Result<Vec<Change>, String> {
         self.check_operator(author)?;
         let member = self.member(cluster).ok_or_else(|| format!("{cluster} is not a member of this mesh"))?;
-        if member.federation_key != key.0 {
+        if !member.is_known_by(&key.0) {
             return Err(format!("{cluster} has another key now; check `isthmus clusters`, then eject it again"));
         }
         if member.ejected {
@@ -128,7 +132,7 @@ impl State {
         }
         let record = MemberRecord { ejected: true, operator: false, ..member.clone() };
         self.statements.remove(cluster);
-        self.ejected_keys.insert(key);
+        self.eject_keys_of(cluster);
         Ok(self.insert_member(record))
     }
 

@@ -25,7 +25,7 @@ pub enum Command {
     /// Applies a change that a member signed.
     #[serde(rename = "deed")]
     ChangeMembership {
-        /// An encoded `SignedMembershipChange`, which contains a [`super::MembershipChange`].
+        /// An encoded `SignedMembershipChange`, which contains a [`super::MembershipChange`] or a [`super::KeyChange`].
         #[serde(rename = "deed")]
         change: Blob,
     },

@@ -1,14 +1,20 @@
 //! The entries of the membership history, for people.
 
-use isthmus_wire::federation::{ChangeDetails, MemberRecord, SignedMembershipChange};
+use isthmus_wire::{
+    federation::{ChangeDetails, MemberRecord, SignedMembershipChange},
+    signing::key_fingerprint,
+};
 use prost::Message;
 
-use super::{Command, MembershipChange, tokens::parse_revocation};
+use super::{Command, KeyChange, KeyStep, MembershipChange, tokens::parse_revocation};
 
 impl Command {
     /// Describes a command that was verified and applied, without position and time.
     #[must_use]
     pub fn describe(&self) -> Option<ChangeDetails> {
+        if let Some((signed, change)) = self.key_change() {
+            return Some(describe_key_change(&change, &signed.cluster));
+        }
         match self {
             Self::Bootstrap { mesh, record } => {
                 let MemberRecord { cluster, .. } = MemberRecord::decode(record.0.as_slice()).ok()?;
@@ -47,6 +53,16 @@ fn describe_change(change: &MembershipChange, signer: &str) -> Option<ChangeDeta
             details("operators", signer, signer, format!("The operators of the mesh are {}", clusters.join(", ")))
         }
     })
+}
+
+fn describe_key_change(change: &KeyChange, cluster: &str) -> ChangeDetails {
+    let key = key_fingerprint(&change.key.0);
+    let text = match change.step {
+        KeyStep::Announce => format!("{cluster} announced the federation key {key:.16}"),
+        KeyStep::Switch => format!("{cluster} switched to the federation key {key:.16}"),
+        KeyStep::Retire { .. } => format!("{cluster} retired its old federation key"),
+    };
+    details("key", cluster, cluster, text)
 }
 
 fn details(kind: &str, cluster: &str, by: &str, text: String) -> ChangeDetails {

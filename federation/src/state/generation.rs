@@ -87,14 +87,17 @@ impl State {
         let Some((at, _)) = find_last(&self.membership_history) else { return vec![] };
         let restored = self.membership_history.get(..at).filter(|restored| history.starts_with(restored));
         let Some(Ok(mut other)) = restored.map(Self::from_history) else { return vec![] };
-        // The key of a lost operator may be in other hands, and must not eject anybody afterwards.
+        // A retired key or the key of a lost operator may be in other hands, and must not eject anybody afterwards.
         for member in other.members.values_mut() {
             member.ejected |= self.is_ejected(&Blob(member.federation_key.clone()));
+            member.operator &= !self.is_retired(&member.federation_key);
         }
         let changes = history.iter().skip(at).flat_map(|command| other.apply(command.clone()).1);
         let mut ejected: Vec<_> = changes
             .filter_map(|change| match change {
-                Change::Member(record) if record.ejected => Some((record.cluster, Blob(record.federation_key))),
+                Change::Member(record) if record.ejected => {
+                    Some((record.cluster.clone(), Blob(record.installation_key().to_vec())))
+                }
                 _ => None,
             })
             .collect();

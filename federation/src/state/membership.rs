@@ -33,8 +33,8 @@ pub enum MembershipChange {
     Eject {
         /// The cluster.
         cluster: String,
-        /// The federation key of the cluster. If the cluster has joined again with another key, the change does not
-        /// apply.
+        /// The federation key of the cluster, or the key that it had before all rotations. If the cluster has joined again
+        /// with another key, the change does not apply.
         key: Blob,
     },
     /// Replaces the operators of the mesh (docs/architecture/decisions.md, 10).
@@ -75,15 +75,7 @@ impl MembershipChange {
     }
 
     pub(super) fn signed(&self, mesh: &str, cluster: &str, key: &FederationKey) -> SignedMembershipChange {
-        let content = serde_json::to_vec(self).unwrap_or_default();
-        let mut signed = SignedMembershipChange {
-            mesh: mesh.into(),
-            cluster: cluster.into(),
-            content,
-            ..SignedMembershipChange::default()
-        };
-        key.sign_membership_change(&mut signed);
-        signed
+        sign_content(self, mesh, cluster, key)
     }
 
     /// Decodes and verifies a change, and returns it with its author. `key_of` returns the federation key of a member,
@@ -95,11 +87,32 @@ impl MembershipChange {
     ) -> Result<(String, Self), String> {
         let malformed = |error: &dyn std::fmt::Display| format!("malformed membership change: {error}");
         let signed = SignedMembershipChange::decode(encoded.0.as_slice()).map_err(|error| malformed(&error))?;
-        if signed.mesh != mesh {
-            return Err(format!("the membership change is for mesh {:?}, not for {mesh:?}", signed.mesh));
-        }
-        signing::verify_membership_change(&signed, &key_of(&signed.cluster)?).map_err(|error| error.to_string())?;
+        verify_envelope(&signed, mesh, &key_of(&signed.cluster)?)?;
         let change = serde_json::from_slice(&signed.content).map_err(|error| malformed(&error))?;
         Ok((signed.cluster, change))
     }
+}
+
+pub(super) fn sign_content(
+    change: &impl Serialize,
+    mesh: &str,
+    cluster: &str,
+    key: &FederationKey,
+) -> SignedMembershipChange {
+    let content = serde_json::to_vec(change).unwrap_or_default();
+    let mut signed = SignedMembershipChange {
+        mesh: mesh.into(),
+        cluster: cluster.into(),
+        content,
+        ..SignedMembershipChange::default()
+    };
+    key.sign_membership_change(&mut signed);
+    signed
+}
+
+pub(super) fn verify_envelope(signed: &SignedMembershipChange, mesh: &str, key: &[u8]) -> Result<(), String> {
+    if signed.mesh != mesh {
+        return Err(format!("the membership change is for mesh {:?}, not for {mesh:?}", signed.mesh));
+    }
+    signing::verify_membership_change(signed, key).map_err(|error| error.to_string())
 }

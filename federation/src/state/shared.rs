@@ -65,6 +65,11 @@ impl Verified {
         self.hash.fingerprint()
     }
 
+    /// Returns true if it was verified with this federation key.
+    pub(super) fn is_signed_by(&self, key: &[u8]) -> bool {
+        self.hash == Hash::of([key, &self.bytes])
+    }
+
     pub(crate) fn decode(&self) -> Option<SignedStatement> {
         SignedStatement::decode(&*self.bytes).ok()
     }

@@ -78,8 +78,11 @@ impl State {
         self.check_common_history(&earlier.membership_history)?;
         for (cluster, older) in &earlier.statements {
             let members = earlier.member(cluster).zip(self.member(cluster));
-            let is_same_key =
-                members.is_some_and(|(before, after)| before.federation_key == after.federation_key && !after.ejected);
+            let is_same_key = members.is_some_and(|(before, after)| {
+                before.federation_key == after.federation_key
+                    && before.key_version == after.key_version
+                    && !after.ejected
+            });
             if is_same_key && !self.statements.get(cluster).is_some_and(|newer| newer.is_as_new_as(older)) {
                 return Err(format!("a statement of {cluster} is older than the one already known"));
             }

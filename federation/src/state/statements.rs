@@ -7,7 +7,7 @@ use isthmus_types::statement::{
     Content, Version,
     lww_map::{self, LwwMap, Outcome},
 };
-use isthmus_wire::federation::SignedStatement;
+use isthmus_wire::federation::{MemberRecord, SignedStatement};
 use prost::Message;
 
 use super::{Blob, shared::Verified, verified};
@@ -76,6 +76,23 @@ impl ClusterStatements {
             self.digest ^= difference;
         }
         outcome
+    }
+
+    /// Drops the statements whose key the member no longer has. Their versions go too, because a thief may have chosen them.
+    pub(crate) fn retain_accepted(&mut self, member: &MemberRecord) {
+        let signer = |verified: &Verified| member.accepted_keys().find(|key| verified.is_signed_by(key));
+        if self.all().all(|(_, verified)| signer(verified).is_some()) {
+            return;
+        }
+        let earlier = std::mem::take(self);
+        for (_, verified) in earlier.all() {
+            if let Some(key) = signer(verified)
+                && let Some(statement) = verified.decode()
+                && let Some(update) = Update::verify(&statement, &verified.bytes, key)
+            {
+                self.apply(&statement, update);
+            }
+        }
     }
 
     /// Returns the XOR of the fingerprints of all statements.

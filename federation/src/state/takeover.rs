@@ -160,14 +160,14 @@ impl State {
     fn apply_takeover(&mut self, plan: &Plan, agreements: &[Agreement]) -> Result<(), String> {
         self.check_plan(plan)?;
         for record in self.verify_agreements(plan, agreements)? {
-            self.insert_member(record);
+            self.insert_member(self.with_known_keys(record));
         }
         for member in self.members.values_mut() {
             member.operator = plan.operators.contains(&member.cluster);
             member.ejected |= plan.lost.contains_key(&member.cluster);
         }
         self.statements.retain(|cluster, _| !plan.lost.contains_key(cluster));
-        self.ejected_keys.extend(plan.lost.values().cloned());
+        plan.lost.keys().for_each(|cluster| self.eject_keys_of(cluster));
         // A list of operators that was signed before, and that no survivor knows, must not apply afterwards.
         self.operators_generation = self.operators_generation.saturating_add(SKIPPED_RAFT_IDS);
         self.void_open_tokens();
@@ -205,7 +205,7 @@ impl State {
 
     /// Returns the membership of this history and another one of its generation together: the longer history, and then
     /// what still applies of the shorter one. Both sides get the same result. Returns `None` if the result would lack a
-    /// join or an ejection of this history.
+    /// join, an ejection or a rotation of this history.
     #[must_use]
     pub fn merged_with(&self, other: &[Command]) -> Option<Self> {
         let own = self.membership_history.as_slice();
@@ -216,9 +216,16 @@ impl State {
         for command in tails.into_iter().rev().flatten() {
             merged.apply(command.clone());
         }
-        let is_kept = |old: &MemberRecord| merged.member(&old.cluster).is_some_and(|new| new.raft_id >= old.raft_id);
+        let is_kept = |old: &MemberRecord| {
+            merged.member(&old.cluster).is_some_and(|new| {
+                // A retired key could sign another rotation at the place of the real one.
+                let continues_key = new.federation_key == old.federation_key || merged.is_retired(&old.federation_key);
+                new.raft_id > old.raft_id || (!new.is_older_than(old) && continues_key)
+            })
+        };
         let is_complete = self.members().all(is_kept)
             && merged.ejected_keys.is_superset(&self.ejected_keys)
+            && merged.retired_keys.is_superset(&self.retired_keys)
             && Generation::of(&merged.membership_history) == Generation::of(own);
         is_complete.then_some(merged)
     }

@@ -2,6 +2,7 @@
 
 mod extensions;
 mod repair;
+mod rotation;
 mod takeovers;
 
 use isthmus_federation::{

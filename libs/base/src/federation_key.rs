@@ -29,6 +29,94 @@ impl KnownMembers {
     pub const VERSION: u32 = 1;
 }
 
+/// The key to which a rotation leads. Its file lies beside the key until the rotation has ended.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct NextKey {
+    /// The private key, as PKCS#8 DER.
+    key: Blob,
+    /// The clusters for which the rotation does not wait.
+    pub ignore: Vec<String>,
+}
+
+impl NextKey {
+    /// The name of the file, and of its entry in the key's Secret.
+    pub const FILE: &str = "next-key.json";
+    /// The format of the file.
+    pub const VERSION: u32 = 1;
+
+    /// Generates a key.
+    ///
+    /// # Errors
+    /// [`KeyError::Random`].
+    pub fn generate() -> Result<Self, KeyError> {
+        Ok(Self { key: Blob(FederationKey::generate_pkcs8().map_err(KeyError::Random)?), ignore: vec![] })
+    }
+
+    /// Reads the content of the file at `path`. It is empty in a Secret whose rotation has ended.
+    ///
+    /// # Errors
+    /// Fails if the content is damaged or of another version.
+    pub fn parse(path: &Path, bytes: &[u8]) -> Result<Option<Self>, DiskError> {
+        (!bytes.is_empty()).then(|| disk::parse_versioned(path, Self::VERSION, bytes)).transpose()
+    }
+
+    /// Returns the private key as PKCS#8 DER.
+    #[must_use]
+    pub fn pkcs8(&self) -> &[u8] {
+        &self.key.0
+    }
+}
+
+/// The private keys of a cluster. Control and the member both sign with the key that the membership names.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct KeyRing {
+    /// The key in the key's file.
+    pub current: FederationKey,
+    /// The key in [`NextKey::FILE`].
+    pub next: Option<FederationKey>,
+}
+
+impl KeyRing {
+    /// Creates a ring with one key.
+    #[must_use]
+    pub fn new(current: FederationKey) -> Self {
+        Self { current, next: None }
+    }
+
+    /// Reads the content of the key's file at `path`, and the next key.
+    ///
+    /// # Errors
+    /// [`KeyError::Malformed`].
+    pub fn parse(path: &Path, der: &[u8], next: Option<&NextKey>) -> Result<Self, KeyError> {
+        let next = next.map(|next| parse(&path.with_file_name(NextKey::FILE), next.pkcs8())).transpose()?;
+        Ok(Self { current: parse(path, der)?, next })
+    }
+
+    /// Reads the key's file and the next key beside it. Returns `None` if there is no key.
+    ///
+    /// # Errors
+    /// Fails if a file is unreadable or damaged.
+    pub fn load(path: &Path) -> Result<Option<Self>, KeyError> {
+        // A rotation moves the next key into the key's file, so the other order could miss it in both files.
+        let next_path = path.with_file_name(NextKey::FILE);
+        let next = NextKey::parse(&next_path, &disk::read(&next_path)?.unwrap_or_default())?;
+        disk::read(path)?.map(|der| Self::parse(path, &der, next.as_ref())).transpose()
+    }
+
+    /// Returns the private key of a public key.
+    #[must_use]
+    pub fn find(&self, public: &[u8]) -> Option<&FederationKey> {
+        std::iter::once(&self.current).chain(&self.next).find(|key| key.public() == public)
+    }
+
+    /// Returns the key that signs. `named` is the key in the cluster's join entry, if that is known.
+    #[must_use]
+    pub fn signer(&self, named: Option<&[u8]>) -> &FederationKey {
+        named.and_then(|public| self.find(public)).unwrap_or(&self.current)
+    }
+}
+
 /// The reason for which there is no federation key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
@@ -65,7 +153,11 @@ pub fn load_or_create(path: impl AsRef<Path>) -> Result<FederationKey, KeyError>
             disk::read(path)?.unwrap_or_default()
         }
     };
-    FederationKey::from_pkcs8(&der).map_err(|reason| KeyError::Malformed { path: path.to_owned(), reason })
+    parse(path, &der)
+}
+
+fn parse(path: &Path, der: &[u8]) -> Result<FederationKey, KeyError> {
+    FederationKey::from_pkcs8(der).map_err(|reason| KeyError::Malformed { path: path.to_owned(), reason })
 }
 
 #[cfg(test)]

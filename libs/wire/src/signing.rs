@@ -5,6 +5,10 @@
 //! Statements come by the thousand, so they can be verified in batches. The rules of ZIP 215 apply to them, under which a
 //! signature has the same result alone and in any batch. So the state of a member does not depend on how they arrived.
 
+mod member_keys;
+
+use std::sync::Arc;
+
 use aws_lc_rs::{
     digest::{SHA256, digest},
     signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey},
@@ -50,7 +54,8 @@ impl Claim {
 }
 
 /// The private key with which a cluster signs.
-pub struct FederationKey(Ed25519KeyPair);
+#[derive(Clone)]
+pub struct FederationKey(Arc<Ed25519KeyPair>);
 
 impl FederationKey {
     /// Reads a key from PKCS#8 DER.
@@ -58,7 +63,7 @@ impl FederationKey {
     /// # Errors
     /// Fails if the bytes are not an Ed25519 key in PKCS#8.
     pub fn from_pkcs8(der: &[u8]) -> Result<Self, String> {
-        Ed25519KeyPair::from_pkcs8(der).map(Self).map_err(|reason| reason.to_string())
+        Ed25519KeyPair::from_pkcs8(der).map(Arc::new).map(Self).map_err(|reason| reason.to_string())
     }
 
     /// Generates a key as PKCS#8 DER.
@@ -89,6 +94,12 @@ impl FederationKey {
     #[must_use]
     pub fn sign_claim(&self, claim: Claim, fields: &[&[u8]]) -> Vec<u8> {
         self.0.sign(&claim.bytes(fields)).as_ref().to_vec()
+    }
+
+    /// Returns the proof that the holder of this key agrees to a step of the rotation that leads to this key.
+    #[must_use]
+    pub fn sign_key_change(&self, fields: &[&[u8]]) -> Vec<u8> {
+        self.0.sign(&key_change_bytes(fields)).as_ref().to_vec()
     }
 
     /// Signs a summary.
@@ -195,6 +206,19 @@ pub fn is_claim_signed(claim: Claim, fields: &[&[u8]], signature: &[u8], key: &[
     UnparsedPublicKey::new(&ED25519, key).verify(&claim.bytes(fields), signature).is_ok()
 }
 
+/// Returns true if [`FederationKey::sign_key_change`] of the federation key `key` has made this proof.
+#[must_use]
+pub fn is_key_change_signed(fields: &[&[u8]], proof: &[u8], key: &[u8]) -> bool {
+    key.len() == PUBLIC_KEY_LENGTH
+        && UnparsedPublicKey::new(&ED25519, key).verify(&key_change_bytes(fields), proof).is_ok()
+}
+
+/// Returns the SHA-256 hash of a public federation key in hexadecimal digits. Tables and messages show the first 16.
+#[must_use]
+pub fn key_fingerprint(key: &[u8]) -> String {
+    digest(&SHA256, key).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// Verifies a summary with the federation key of its cluster.
 ///
 /// # Errors
@@ -278,6 +302,10 @@ fn summary_bytes(s: &SignedSummary) -> Vec<u8> {
 
 fn membership_change_bytes(d: &SignedMembershipChange) -> Vec<u8> {
     length_prefixed("isthmus-deed-v1", [d.mesh.as_bytes(), d.cluster.as_bytes(), &d.content])
+}
+
+fn key_change_bytes(fields: &[&[u8]]) -> Vec<u8> {
+    length_prefixed("isthmus-key-change-v1", fields.iter().copied())
 }
 
 fn token_sharing_bytes(change: &SignedMembershipChange, sharing: &TokenSharing) -> Vec<u8> {

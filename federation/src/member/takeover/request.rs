@@ -84,7 +84,7 @@ impl Member {
             return Err(Refusal::new(error, "send it to a surviving cluster, with --context or --at"));
         }
         let plan = state.plan_takeover(&request.lost, &request.lost_state, &request.operators).map_err(wrong)?;
-        let own = state.agree(&plan, self.local_record(self.cluster(), 0), &self.key).map_err(wrong)?;
+        let own = state.agree(&plan, self.local_record(self.cluster(), 0), &self.signing_key()).map_err(wrong)?;
         let consent = Consent { plan: plan.clone(), expires_ms: unix_ms() + CONSENT_LIFETIME_MS, force: request.force };
         self.check_is_original()?;
         if !request.force {
