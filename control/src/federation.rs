@@ -3,6 +3,8 @@
 pub mod active;
 pub mod exchange;
 pub mod exchange_stream;
+pub mod key_rotation;
+mod key_store;
 pub mod known_members;
 pub mod own_statements;
 pub mod publish_stream;

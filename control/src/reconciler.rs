@@ -44,9 +44,9 @@ use std::{
 
 use isthmus_config::compile::{self, AddressIndexes};
 use isthmus_kubernetes::Topology;
-use isthmus_mesh::statement::Heartbeat;
+use isthmus_mesh::{name::ClusterName, statement::Heartbeat};
 use isthmus_runtime::{disk, drain::Drain, readiness::Condition};
-use isthmus_wire::federation::FederationStatus;
+use isthmus_wire::federation::{FederationStatus, MemberRecord};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, MissedTickBehavior},
@@ -123,6 +123,8 @@ pub struct Reconciler {
     snapshot_cache: SnapshotCache,
     sources: Option<SourceSnapshot>,
     remote_clusters: Option<Arc<RemoteClusters>>,
+    /// The join entries of the clusters that have ever rotated their federation key. They may name two keys.
+    rotated_members: BTreeMap<ClusterName, MemberRecord>,
     registry: Registry,
     clients: Clients,
     health: HealthTracker,
@@ -207,6 +209,7 @@ impl Reconciler {
             snapshot_cache: SnapshotCache::default(),
             sources: None,
             remote_clusters: None,
+            rotated_members: BTreeMap::new(),
             registry: Registry::from_saved(registrations, 0),
             clients: Clients::default(),
             first_seen: FirstSeen::from_saved(export_times.unwrap_or_default()),

@@ -113,6 +113,38 @@ pub enum MembersCommand {
     },
 }
 
+// The subcommands that were added to `MembersCommand` after release 0.4.0. A doc comment would replace the command's help.
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum LaterMembersCommand {
+    /// Replace the federation key of a cluster, without a restart and without failed requests.
+    ///
+    /// The rotation goes on if this command is interrupted; run it again to follow it. All clusters need release 0.5.0, and
+    /// cannot return to an earlier release afterwards. The unused join tokens that the cluster has issued become void.
+    RotateKey(RotateKeyArgs),
+}
+
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct RotateKeyArgs {
+    /// The cluster whose key is replaced.
+    #[arg(add = complete_cluster())]
+    pub cluster: ClusterName,
+    /// The clusters for which the rotation does not wait; they accept only the old key until their member returns.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster())]
+    pub ignore: Vec<ClusterName>,
+    /// Exit with 1 after this time, and name what the rotation still waits for.
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_simple_duration)]
+    pub timeout: Duration,
+    /// Send the command to the control plane with this admin address, such as 127.1.1.1:15000.
+    #[arg(long, value_name = "ADDRESS")]
+    pub control: Option<SocketAddr>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
+}
+
 #[derive(Debug, Args)]
 pub struct TakeOverArgs {
     /// The clusters that are lost for good; they are ejected.

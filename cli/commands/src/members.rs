@@ -13,13 +13,18 @@ use isthmus_output::{
 use isthmus_runtime::disk;
 use serde_json::{Value, json};
 
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
     ("CLUSTER", |row| field(row, "cluster")),
     ("ROLE", |row| field(row, "role")),
     ("CONNECTED", |row| field(row, "connected")),
     ("OPERATOR", |row| field(row, "operator")),
     ("CARRIER", |row| field(row, "carrier")),
     ("RTT", |row| table::format_micros(row.get("round_trip_us").and_then(Value::as_u64).unwrap_or_default())),
+    ("KEY", |row| {
+        let is_rotating =
+            ["announced_key", "retiring_key"].iter().any(|key| row.get(key).is_some_and(Value::is_string));
+        format!("{:.16}{}", field(row, "key"), if is_rotating { " (rotating)" } else { "" })
+    }),
     ("PROBLEM", |row| {
         // Members of earlier releases state only exclusions. A session over QUIC has only a dial error, which names TCP.
         let mut stated = ["problem", "excluded", "dial_error"].into_iter().filter_map(|key| row.get(key)?.as_str());
@@ -103,7 +108,8 @@ fn rows(status: &Value) -> Value {
             "connected": sessions.contains(cluster) || status.get("cluster") == Some(cluster),
             "addresses": member.get("addresses"), "applied": member.get("applied"), "lag": member.get("lag"),
             "carrier": member.get("carrier"), "round_trip_us": member.get("round_trip_us"),
-            "dial_error": member.get("dial_error"), "problem": member.get("problem"),
+            "dial_error": member.get("dial_error"), "problem": member.get("problem"), "key": member.get("key"),
+            "announced_key": member.get("announced_key"), "retiring_key": member.get("retiring_key"),
         }))
     };
     let members = names("members");
@@ -123,15 +129,18 @@ mod tests {
             "members": [
                 member("east", Value::Null, false), member("west", json!("an older copy"), false),
                 member("north", Value::Null, false), member("gone", Value::Null, true),
-                { "cluster": "south", "carrier": "quic", "round_trip_us": 600_000, "dial_error": "TCP is refused" },
+                {
+                    "cluster": "south", "carrier": "quic", "round_trip_us": 600_000, "dial_error": "TCP is refused",
+                    "key": "0123456789abcdef0123", "retiring_key": "ffff",
+                },
             ],
         });
         let text = table::render(&rows(&status), &COLUMNS).unwrap();
         let lines: Vec<Vec<_>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(lines.len(), 5, "{text}");
-        assert_eq!(lines[1], ["east", "leader", "yes", "yes", "-", "-", "-"]);
-        assert_eq!(lines[2], ["west", "voter", "yes", "no", "-", "-", "an", "older", "copy"]);
-        assert_eq!(lines[3], ["north", "learner", "no", "no", "-", "-", "-"]);
-        assert_eq!(lines[4], ["south", "-", "yes", "-", "quic", "600.0", "ms", "TCP", "is", "refused"]);
+        assert_eq!(lines[1], ["east", "leader", "yes", "yes", "-", "-", "-", "-"]);
+        assert_eq!(lines[2], ["west", "voter", "yes", "no", "-", "-", "-", "an", "older", "copy"]);
+        assert_eq!(lines[3], ["north", "learner", "no", "no", "-", "-", "-", "-"]);
+        assert_eq!(lines[4].join(" "), "south - yes - quic 600.0 ms 0123456789abcdef (rotating) TCP is refused");
     }
 }

@@ -7,6 +7,8 @@ use anyhow::Result;
 use isthmus_access::target::MeshTarget;
 use isthmus_args::TrustCommand;
 
+pub(crate) use self::rotate::find_control;
+
 /// Runs a subcommand of `isthmus trust`.
 pub async fn run(target: &MeshTarget, command: TrustCommand) -> Result<()> {
     match command {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use isthmus_mesh::name::ClusterName;
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
-    federation::{ControlCall, MemberDetails, exchange_client::ExchangeClient},
+    federation::{ControlCall, MemberDetails, MemberRecord, exchange_client::ExchangeClient},
+    signing::FederationKey,
 };
 use tokio::sync::{broadcast, watch};
 use tonic::transport::Channel;
@@ -49,6 +50,10 @@ pub struct Exchange {
     pub(super) calls: broadcast::Sender<ControlCall>,
     /// The watch stream sets it.
     pub(super) remote_clusters: watch::Sender<Arc<RemoteClusters>>,
+    /// The join entries of the clusters that have ever rotated their key, which the watch stream sets too.
+    pub(super) rotated_members: watch::Sender<BTreeMap<ClusterName, MemberRecord>>,
+    /// The key that signs in place of the key with which the streams have started. The rotation sets it.
+    pub(super) signing_key: watch::Sender<Option<FederationKey>>,
     /// The publish stream sets it.
     pub(super) is_active: watch::Sender<bool>,
 }
@@ -66,6 +71,8 @@ impl Exchange {
             member_error: watch::Sender::default(),
             calls: broadcast::Sender::new(CALL_QUEUE),
             remote_clusters,
+            rotated_members: watch::Sender::default(),
+            signing_key: watch::Sender::default(),
             is_active,
         }
     }

@@ -30,7 +30,7 @@ pub struct ExchangeStream {
     pub mesh: MeshDomain,
     /// The local cluster.
     pub cluster: ClusterName,
-    /// Its federation key.
+    /// Its federation key at the start.
     pub key: FederationKey,
 }
 
@@ -50,7 +50,7 @@ impl ExchangeStream {
             let (mesh, cluster, content) =
                 (self.mesh.to_string(), self.cluster.to_string(), local.borrow_and_update().clone());
             let mut summary = SignedSummary { mesh, cluster, version, content, ..SignedSummary::default() };
-            self.key.sign_summary(&mut summary);
+            self.exchange.signing_key.borrow().as_ref().unwrap_or(&self.key).sign_summary(&mut summary);
             if let Err(status) = self.exchange.client().publish_summary(summary).await {
                 tracing::debug!(%status, "the local federation member did not accept a summary");
             }

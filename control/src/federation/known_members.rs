@@ -1,31 +1,21 @@
 //! Records beside the federation key that the cluster belongs to a mesh with other clusters. A member that has lost its
 //! state finds the record there, and refuses to start a second mesh or to restore an ejected cluster.
 
-use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use isthmus_kubernetes::shared_secret::{Entries, SharedSecret};
-use isthmus_runtime::{
-    disk,
-    drain::Drain,
-    federation_key::{self, KnownMembers},
-    membership::Blob,
-};
+use isthmus_runtime::{drain::Drain, federation_key::KnownMembers, membership::Blob};
 use tokio::time::sleep;
 
-use super::exchange::Exchange;
+pub use super::key_store::KeyStore;
+use super::{
+    exchange::Exchange,
+    key_store::{StoreError, entry},
+};
 use crate::remote_clusters::RemoteClusters;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// So many keys take a fifth of the megabyte that a Secret may have.
 const MAX_EJECTED_KEYS: usize = 4096;
-
-/// Where the federation key is kept.
-pub struct KeyStore {
-    /// Its file.
-    pub file: PathBuf,
-    /// Its Secret on Kubernetes, which the member mounts.
-    pub secret: Option<SharedSecret>,
-}
 
 impl KeyStore {
     /// Keeps the record current until the drain.
@@ -57,29 +47,18 @@ impl KeyStore {
         }
     }
 
-    async fn write(&self, remote: &RemoteClusters) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let key = Blob(federation_key::load_or_create(&self.file)?.public());
-        let path = self.file.with_file_name(KnownMembers::FILE);
-        let update = |stored: Option<&Vec<u8>>| {
-            let earlier = stored.and_then(|bytes| disk::parse_versioned(&path, KnownMembers::VERSION, bytes).ok());
-            disk::encode_versioned(&path, KnownMembers::VERSION, &updated(earlier, key.clone(), remote))
-        };
-        let Some(secret) = &self.secret else {
-            return Ok(disk::write_atomic(&path, &update(disk::read(&path)?.as_ref())?)?);
-        };
-        loop {
-            let current = secret.fetch().await?.ok_or("the Secret of the key does not exist")?;
-            let bytes = update(current.entries.get(KnownMembers::FILE))?;
-            if secret.write(Some(&current), Entries::from([(KnownMembers::FILE.to_owned(), bytes)])).await? {
-                return Ok(());
-            }
-        }
+    async fn write(&self, remote: &RemoteClusters) -> Result<(), StoreError> {
+        self.update(|stored| {
+            let key = Blob(stored.ring.current.public());
+            entry(KnownMembers::FILE, KnownMembers::VERSION, &updated(stored.members, key, remote))
+        })
+        .await
     }
 }
 
 /// Returns the next record. It keeps earlier ejections, which the member no longer lists once their names are used again.
 fn updated(earlier: Option<KnownMembers>, key: Blob, remote: &RemoteClusters) -> KnownMembers {
-    let mut ejected_keys = earlier.filter(|known| known.key == key).map(|known| known.ejected_keys).unwrap_or_default();
+    let mut ejected_keys = earlier.map(|known| known.ejected_keys).unwrap_or_default();
     // An ejection without a quorum ends if the log later refuses it.
     let is_member = |key: &Blob| remote.memberships.values().any(|member| member.key == key.0);
     ejected_keys.retain(|key| !is_member(key) && !remote.ejected_keys.contains(&key.0));

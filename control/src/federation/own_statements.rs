@@ -6,7 +6,7 @@ use isthmus_mesh::{
     statement::Content,
 };
 use isthmus_wire::federation::{
-    SignedStatement, Snapshot, WatchRequest, member_client::MemberClient, watch_event::Event,
+    MemberRecord, SignedStatement, Snapshot, WatchRequest, member_client::MemberClient, watch_event::Event,
 };
 use tonic::{Status, transport::Channel};
 
@@ -41,11 +41,18 @@ impl OwnStatements {
         Err(Status::unavailable("the member has ended the watch before its snapshot"))
     }
 
-    /// Returns the verified contents of the local cluster's statements that have anything to adopt.
-    pub(super) fn to_adopt(&self, statements: &[SignedStatement]) -> Vec<Content> {
+    /// Returns the verified contents of the local cluster's statements that have anything to adopt. Once the cluster has rotated
+    /// its key, its join entry among the `members` says which keys count.
+    pub(super) fn to_adopt<'a>(
+        &self,
+        statements: &[SignedStatement],
+        members: impl IntoIterator<Item = &'a MemberRecord>,
+    ) -> Vec<Content> {
+        let rotated = members.into_iter().find(|own| own.cluster == self.cluster.as_str() && own.key_version > 0);
         let read = |statement: &SignedStatement| {
-            let mut content = verify(&self.mesh, statement, &self.key).ok()?;
-            extend(&mut content, statement, &self.key).ok()?;
+            let key = rotated.map_or(self.key.as_slice(), |own| own.key_for(statement));
+            let mut content = verify(&self.mesh, statement, key).ok()?;
+            extend(&mut content, statement, key).ok()?;
             Some(content)
         };
         let own = statements.iter().filter(|statement| statement.cluster == self.cluster.as_str());

@@ -123,6 +123,8 @@ impl PublishStream {
         let mut opening: Option<PendingSession> = None;
         let mut last_status = PublisherStatus::default();
         let mut role = ActiveRole::new(self.saved.active);
+        let mut signing_key = self.exchange.signing_key.subscribe();
+        signing_key.mark_changed();
         loop {
             role.update(*self.leader_status.borrow_and_update());
             if self.apply_role(role) {
@@ -137,6 +139,7 @@ impl PublishStream {
             tokio::select! {
                 () = drain.draining() => return,
                 Ok(()) = self.leader_status.changed() => {}
+                Ok(()) = signing_key.changed() => self.switch_key(&mut session),
                 _ = heartbeat_timer.tick(), if role.is_active() => self.send_heartbeat(&mut session).await,
                 changed = self.contents.changed() => match changed {
                     Ok(()) => self.publish(),
@@ -160,7 +163,8 @@ impl PublishStream {
                 },
                 received = receive(&mut session) => match received {
                     Ok(Some(Received::OwnStatements(held))) => {
-                        if !self.reconciler.adopt(self.publisher.own_statements().to_adopt(&held.statements)).await {
+                        let contents = self.publisher.own_statements().to_adopt(&held.statements, &held.members);
+                        if !self.reconciler.adopt(contents).await {
                             return;
                         }
                         self.finish_adoption(&held, &mut role, &mut session);
@@ -207,6 +211,15 @@ impl PublishStream {
             self.apply_role(*role);
         }
         has_yielded
+    }
+
+    fn switch_key(&mut self, session: &mut Option<Session>) {
+        let Some(key) = self.exchange.signing_key.borrow().clone() else { return };
+        self.publisher.set_key(key);
+        // An answer from before the rotation could call statements of the old key settled.
+        if let Some(adoption) = session.as_mut().and_then(|session| session.adoption.as_mut()) {
+            *adoption = Box::pin(self.publisher.own_statements().fetch(self.channel.clone()));
+        }
     }
 
     fn publish(&mut self) {

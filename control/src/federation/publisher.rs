@@ -100,6 +100,16 @@ impl Publisher {
         OwnStatements { mesh: self.mesh.clone(), cluster: self.cluster.clone(), key: self.key.public() }
     }
 
+    /// Signs with this key from now on, and signs everything again if it is another key. It also repeats rejected
+    /// statements, because the member may have learned of the key later than control.
+    pub(super) fn set_key(&mut self, key: FederationKey) {
+        let is_outdated = key.public() != self.key.public() || !self.rejected.is_empty();
+        self.key = key;
+        if self.active && is_outdated {
+            self.start_epoch_above(self.version.epoch);
+        }
+    }
+
     /// Returns the current epoch.
     #[must_use]
     pub fn epoch(&self) -> u64 {

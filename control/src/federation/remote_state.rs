@@ -5,6 +5,7 @@
 //! outside any mesh, such as a reinstalled one that has not joined yet, cannot clear this state.
 
 mod files;
+mod rotation;
 mod saved;
 mod snapshot;
 mod statements;
@@ -122,10 +123,13 @@ impl RemoteState {
         let own = self.member_records.get(&self.local_cluster).filter(|record| record.issuer == record.cluster);
         let heir_of = own.map(|record| record.heir_of.clone()).unwrap_or_default();
         let ejected = self.member_records.values().filter(|record| record.ejected);
+        // A backup from before a rotation knows a cluster only by its original key.
+        let ejected_keys =
+            ejected.flat_map(|record| BTreeSet::from([record.installation_key(), &record.federation_key]));
         RemoteClusters {
             operators,
             heir_of,
-            ejected_keys: ejected.map(|record| record.federation_key.clone()).collect(),
+            ejected_keys: ejected_keys.map(<[u8]>::to_vec).collect(),
             contents: memberships.keys().filter_map(contents_of).collect(),
             memberships,
         }
@@ -172,7 +176,7 @@ impl RemoteState {
     fn signer_of(&self, statement: &SignedStatement) -> Result<(ClusterName, &[u8]), Rejected> {
         let cluster: ClusterName = statement.cluster.parse()?;
         match self.member_records.get(&cluster).filter(|record| !record.ejected) {
-            Some(record) => Ok((cluster, &record.federation_key)),
+            Some(record) => Ok((cluster, record.key_for(statement))),
             None => Err(Rejected::NotAMember { key: statement.key.clone(), cluster }),
         }
     }
@@ -296,20 +300,20 @@ impl RemoteState {
             tracing::warn!(%cluster, domain = record.trust_domain, "rejected a join entry with the trust domain of another cluster");
             return false;
         }
-        // A countersignature cannot be checked if its issuer joined again later, because it has another key now.
+        // A countersignature cannot be checked if its issuer joined again later, or if either cluster has rotated its
+        // key, because the keys of that time are gone.
         let issuer = record.issuer.parse::<ClusterName>().ok().and_then(|issuer| self.member_records.get(&issuer));
-        let issuer = issuer.filter(|issuer| issuer.raft_id <= record.raft_id);
+        let issuer = issuer
+            .filter(|issuer| issuer.raft_id <= record.raft_id && issuer.key_version == 0 && record.key_version == 0);
         if let Some(Err(error)) = issuer.map(|issuer| verify_record(&record, &issuer.federation_key)) {
             tracing::warn!(%error, %cluster, "rejected a join entry");
             return false;
         }
-        if self.member_records.get(&cluster).is_some_and(|old| old.federation_key != record.federation_key)
-            || record.ejected
-        {
-            // With a new key, statements under the old key no longer count, and versions start again.
-            self.statements.remove(&cluster);
+        let previous = self.member_records.insert(cluster.clone(), record.clone());
+        if let Some(previous) = &previous {
+            self.follow_keys(&cluster, previous);
         }
-        self.member_records.insert(cluster, record.clone()) != Some(record)
+        previous != Some(record)
     }
 
     fn remove_statement(&mut self, cluster: &str, key: &str) -> bool {

@@ -3,7 +3,7 @@
 //! [`RemoteState`] verifies the events and keeps the last valid statements on disk. The reconciler gets all remote
 //! clusters as one value.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use isthmus_mesh::statement::content_index::service_of_key;
@@ -128,7 +128,9 @@ impl WatchStream {
             let effect = self.state.apply(changes, &self.metrics);
             // A standby serves proxies too, and must know this cluster's drains before it knows the other clusters.
             if let Some(own) = &effect.own_statements {
-                self.reconciler.adopt(self.own_statements.to_adopt(own)).await;
+                let contents =
+                    self.own_statements.to_adopt(own, self.state.rotated_members().map(|(_, record)| record));
+                self.reconciler.adopt(contents).await;
             }
             for version in effect.published_versions {
                 let _ = self.published_versions.send(version).await;
@@ -175,8 +177,19 @@ impl WatchStream {
     }
 
     async fn send_remote_clusters(&self) {
+        self.send_rotated_members().await;
         let clusters = Arc::new(self.state.remote_clusters());
         self.exchange.set_remote_clusters(Arc::clone(&clusters));
         self.reconciler.send(Input::RemoteClusters(clusters)).await;
+    }
+
+    async fn send_rotated_members(&self) {
+        if self.exchange.rotated_members.borrow().iter().eq(self.state.rotated_members()) {
+            return;
+        }
+        let members: BTreeMap<_, _> =
+            self.state.rotated_members().map(|(name, record)| (name.clone(), record.clone())).collect();
+        self.exchange.rotated_members.send_replace(members.clone());
+        self.reconciler.call(|reconciler| reconciler.set_rotated_members(members)).await;
     }
 }

@@ -1,9 +1,12 @@
 //! Handles the reports of proxies and gateways, and the heartbeats of other clusters.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_mesh::{name::ClusterName, statement::Content};
-use isthmus_wire::{federation::SignedStatement, feed::Report};
+use isthmus_wire::{
+    federation::{MemberRecord, SignedStatement},
+    feed::Report,
+};
 use prost::Message as _;
 
 use super::Reconciler;
@@ -50,6 +53,16 @@ impl Reconciler {
         }
     }
 
+    /// Replaces the keys that may sign heartbeats. A version that an earlier key has signed must not outrank later heartbeats.
+    pub(crate) fn set_rotated_members(&mut self, members: BTreeMap<ClusterName, MemberRecord>) {
+        for (cluster, record) in &members {
+            if self.rotated_members.get(cluster).is_some_and(|known| known.key_version != record.key_version) {
+                self.health.reset_version(cluster);
+            }
+        }
+        self.rotated_members = members;
+    }
+
     /// Verifies a heartbeat that arrived through a tunnel, and handles it. Those from the federation member are
     /// verified already.
     fn verify_heartbeat(&mut self, heartbeat: &SignedStatement) {
@@ -59,7 +72,8 @@ impl Reconciler {
             return;
         }
         let Some(member) = self.remote_clusters.as_ref().and_then(|all| all.memberships.get(&cluster)) else { return };
-        match remote_clusters::verify(&self.settings.mesh, heartbeat, &member.key) {
+        let key = self.rotated_members.get(&cluster).map_or(member.key.as_slice(), |record| record.key_for(heartbeat));
+        match remote_clusters::verify(&self.settings.mesh, heartbeat, key) {
             Ok(_) => self.handle_heartbeat(heartbeat, Via::Tunnel),
             Err(error) => {
                 self.metrics.statements_received.with_label_values(&["forged"]).inc();

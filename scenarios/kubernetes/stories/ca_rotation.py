@@ -27,7 +27,7 @@ def ca_rotation(mesh: Mesh) -> None:
     """an authority made by openssl takes over under load, then one of the same root, then one of another root: no request to
     or from the cluster fails, and certificates are renewed in time; an invalid one is rejected, a missing one is reported;
     a revoked certificate is replaced; `trust rotate` retires the old authorities, returns to a self-signed root, and replaces
-    that while control is replaced"""
+    that while control is replaced; `federation rotate-key` replaces the federation key"""
     if not mesh.options.authority:
         raise Skipped("needs --authority, and half an hour")
     server, client = mesh.second, mesh.first
@@ -48,6 +48,7 @@ def ca_rotation(mesh: Mesh) -> None:
         all_renewed(server, last)
         revoke(secret, last)
         rotate_roots(mesh, server, client)
+        rotate_federation_key(mesh, server, client)
         load.finish()
     server.scale(SHOP, 2, "deployment", "ratings-v1")
     serve_everywhere(mesh)
@@ -186,6 +187,16 @@ def rotate(mesh: Mesh, cluster: Cluster, peer: Cluster, source: str, *options: s
     eventually(f"{new} is the only root of {cluster.name}", is_only_root)
     signer_of(cluster, restarted_pod(cluster))
     check_outbound_calls(mesh, cluster)
+
+
+def rotate_federation_key(mesh: Mesh, cluster: Cluster, peer: Cluster) -> None:
+    """After the rotation the peer knows only the new key, with which the other replica of control signs too."""
+    new = mesh.isthmus.rows(cluster, "federation", "rotate-key", cluster.name, "--timeout=5m")["key"]
+    known = next(row for row in mesh.isthmus.rows(peer, "federation", "status") if row["cluster"] == cluster.name)
+    if known["key"] != new or known["retiring_key"]:
+        raise Failed(f"{peer.name} shows {known}")
+    replace_control_replica(cluster)
+    eventually("check finds nothing", lambda: mesh.isthmus(cluster, "check"))
 
 
 def rotation_fails(mesh: Mesh, cluster: Cluster, reason: str, *options: str) -> None:

@@ -10,6 +10,7 @@ use isthmus_api::{RotateRequest, RotationStatus};
 use isthmus_args::{ControlSelector, RotateArgs};
 use isthmus_ca::rotation::Step;
 use isthmus_client::admin;
+use isthmus_mesh::name::ClusterName;
 use isthmus_output::{stderr, stdout, table::field, time_format::format_date_time};
 use tokio::time::Instant;
 
@@ -25,7 +26,8 @@ const WAITING_INTERVAL: Duration = Duration::from_secs(3);
 const MAX_NAMED: usize = 5;
 
 pub(super) async fn run(target: &MeshTarget, args: &RotateArgs) -> Result<()> {
-    let (cluster, control) = (&args.cluster, find_control(target, args).await?);
+    let cluster = &args.cluster;
+    let control = find_control(target, cluster, args.control).await?;
     let request = RotateRequest { self_signed: args.self_signed, ignore: args.ignore.iter().cloned().collect() };
     let started = send_with_login(&control, Method::POST, PATH, &serde_json::to_value(request)?, START_TIMEOUT).await;
     let started = serde_json::from_value(started.with_context(|| format!("cannot rotate the root of {cluster}"))?)?;
@@ -49,9 +51,13 @@ pub(super) async fn run(target: &MeshTarget, args: &RotateArgs) -> Result<()> {
     )
 }
 
-async fn find_control(target: &MeshTarget, args: &RotateArgs) -> Result<ControlPlane> {
-    let (cluster, selector) =
-        (&args.cluster, ControlSelector { at: Some(args.cluster.clone()), control: args.control });
+/// Returns the control plane of a cluster. `control` is the address from `--control`.
+pub(crate) async fn find_control(
+    target: &MeshTarget,
+    cluster: &ClusterName,
+    control: Option<SocketAddr>,
+) -> Result<ControlPlane> {
+    let selector = ControlSelector { at: Some(cluster.clone()), control };
     let control = target.control_planes(&selector).await?.pop().context("there is no control plane")?;
     let version = admin::get_json(control.admin_address, "/version").await;
     let found = field(&version.with_context(|| format!("the control plane of {cluster} does not respond"))?, "cluster");
@@ -81,7 +87,9 @@ async fn follow(
             Ok(_) => {}
             Err(_) => {
                 waiting_for = Some(format!("the control plane of {} does not respond", args.cluster));
-                control = find_control(target, args).await.map_or(control, |found| found.admin_address);
+                control = find_control(target, &args.cluster, args.control)
+                    .await
+                    .map_or(control, |found| found.admin_address);
             }
         }
     }

@@ -65,10 +65,9 @@ impl RemoteState {
         for record in records {
             self.apply_member_record(record);
         }
-        self.statements.retain(|cluster, _| {
-            let both = previous.get(cluster).zip(self.member_records.get(cluster));
-            both.is_some_and(|(old, new)| old.federation_key == new.federation_key)
-        });
+        for (cluster, record) in &previous {
+            self.follow_keys(cluster, record);
+        }
     }
 
     /// Replaces the statements of the clusters that have any among these. A missing statement stays if it is newer than

@@ -39,6 +39,8 @@ pub(super) struct ClusterStatements {
     epoch: Option<Arc<Verified>>,
     /// The keys that the local member has lost. The same statement may return, once another member has repaired the loss.
     lost: BTreeSet<String>,
+    /// The keys whose content a retired federation key has signed. It has no version, so any statement replaces it.
+    outdated: BTreeSet<String>,
     /// What is in force.
     contents: Arc<ContentIndex>,
     /// True if it was reported that there are too many.
@@ -83,22 +85,44 @@ impl ClusterStatements {
             _ => is_new && Arc::make_mut(&mut self.contents).insert(shared),
         };
         self.lost.remove(&key);
+        self.outdated.remove(&key);
         if has_changed { Applied::Changed } else { Applied::Unchanged }
     }
 
     /// Forgets the keys that a new epoch ends.
     fn begin_epoch(&mut self, epoch: Arc<Verified>, keys: Vec<String>) -> Applied {
         let before: Vec<_> = self.latest.iter().map(|(key, ..)| key.to_owned()).collect();
+        let listed: BTreeSet<_> = keys.iter().filter(|key| self.outdated.contains(*key)).cloned().collect();
         if self.latest.write("epoch", epoch.version, Write::Epoch(keys)) == Outcome::Stale {
             return Applied::Stale;
         }
         self.epoch = Some(epoch);
         self.lost.retain(|key| self.latest.get(key).is_some());
         let mut has_changed = false;
-        for key in before {
-            has_changed |= self.latest.get(&key).is_none() && self.remove_content(&key);
+        for key in before.into_iter().chain(std::mem::replace(&mut self.outdated, listed)) {
+            has_changed |=
+                self.latest.get(&key).is_none() && !self.outdated.contains(&key) && self.remove_content(&key);
         }
         if has_changed { Applied::Changed } else { Applied::Unchanged }
+    }
+
+    /// Forgets the statements under these keys, but keeps their content until the cluster replaces or ends it. A member that
+    /// has missed a rotation learns of the new key a moment before it has the new statements, and traffic must go on.
+    pub(super) fn await_replacement(&mut self, keys: Vec<String>) {
+        self.outdated.extend(keys);
+        let earlier = std::mem::take(&mut self.latest);
+        let lost = std::mem::take(&mut self.lost);
+        for (key, version, verified) in earlier.iter() {
+            if !self.outdated.contains(key) && !lost.contains(key) {
+                self.latest.write(key, version, Write::Value(Arc::clone(verified)));
+            }
+        }
+        if let Some(epoch) = self.epoch.take()
+            && !self.outdated.remove("epoch")
+            && let Content::Epoch { keys } = epoch.content.as_ref()
+        {
+            self.begin_epoch(Arc::clone(&epoch), keys.clone());
+        }
     }
 
     fn remove_content(&mut self, key: &str) -> bool {
@@ -120,7 +144,9 @@ impl ClusterStatements {
 
     /// Returns the keys whose statements are not newer than a version.
     pub(super) fn keys_up_to(&self, newest: Version) -> impl Iterator<Item = &str> {
-        self.latest.iter().filter(move |(_, version, _)| *version <= newest).map(|(key, ..)| key)
+        let signed = self.latest.iter().filter(move |(_, version, _)| *version <= newest).map(|(key, ..)| key);
+        // Without an epoch of the new federation key, the member has not fetched the replacements yet.
+        signed.chain(self.outdated.iter().filter(|_| self.epoch.is_some()).map(String::as_str))
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Verified>> {

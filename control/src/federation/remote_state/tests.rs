@@ -76,6 +76,30 @@ fn region(state: &RemoteState) -> Option<String> {
 }
 
 #[test]
+fn after_a_missed_rotation_the_contents_stay_until_the_new_key_replaces_or_ends_them() {
+    let east = Cluster::new("east");
+    let old = Cluster::new("west");
+    let new = Cluster::new("west");
+    let rotated = MemberRecord { key_version: 3, original_key: old.key.public(), ..new.record() };
+    let whole = Snapshot { members: vec![east.record(), rotated.clone()], ..Snapshot::default() };
+    for rotation in [Event::Member(rotated), Event::Snapshot(whole)] {
+        for (content, expected) in [
+            (cluster_info("new"), Some("new")),
+            (Content::Epoch { keys: vec!["card".into()] }, Some("old")),
+            (Content::Epoch { keys: vec![] }, None),
+        ] {
+            let mut state = remote_state();
+            state.apply(snapshot(&[&east, &old], vec![old.sign(8, &cluster_info("old"))]), &metrics());
+            state.apply(event(rotation.clone()), &metrics());
+            state.apply(event(Event::Statement(old.sign(9, &cluster_info("stolen")))), &metrics());
+            assert_eq!(region(&state).as_deref(), Some("old"));
+            state.apply(event(Event::Statement(new.sign(1, &content))), &metrics());
+            assert_eq!(region(&state).as_deref(), expected);
+        }
+    }
+}
+
+#[test]
 fn statements_not_signed_by_their_cluster_are_rejected() {
     let (east, west, evil) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("evil"));
     let mut state = remote_state();

@@ -10,7 +10,7 @@ use crate::{
 
 impl Mesh {
     /// Tries a command amid the current faults. If it fails, ends the faults and repeats the command until it succeeds.
-    fn insist(&mut self, mut command: impl FnMut(&mut Self) -> Result<(), String>) -> Outcome {
+    pub fn insist(&mut self, mut command: impl FnMut(&mut Self) -> Result<(), String>) -> Outcome {
         let mut deadline = None;
         while let Err(reason) = command(self) {
             self.log(format_args!("  {reason:.300}"));

@@ -65,7 +65,7 @@ pub struct Cluster {
     /// The public federation key.
     pub key: Vec<u8>,
     pub is_ejected: bool,
-    key_file: PathBuf,
+    pub key_file: PathBuf,
     _secrets: Volume,
     addresses: Addresses,
     bug: Option<Bug>,
@@ -134,6 +134,7 @@ impl Cluster {
                 addresses: self.addresses,
                 identity: self.identity("control"),
                 key: federation_key::load_or_create(&self.key_file).unwrap(),
+                key_file: &self.key_file,
                 bug: self.bug,
             });
             control.export(&self.exports);

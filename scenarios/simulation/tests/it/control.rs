@@ -8,6 +8,8 @@ use isthmus_config::compile::LocalCluster;
 use isthmus_control::{
     federation::{
         exchange::Exchange,
+        key_rotation::KeyRotation,
+        known_members::KeyStore,
         publish_stream::{self, PublishStream},
         publisher::Publisher,
         remote_state::{self, RemoteState},
@@ -34,6 +36,7 @@ pub struct Setup<'a> {
     pub addresses: Addresses,
     pub identity: Identity,
     pub key: FederationKey,
+    pub key_file: &'a Path,
     pub bug: Option<Bug>,
 }
 
@@ -42,6 +45,7 @@ pub struct Control {
     pub reconciler: Handle,
     pub identity: Identity,
     pub exchange: Exchange,
+    pub key_rotation: KeyRotation,
     files: Vec<StateFile>,
 }
 
@@ -51,8 +55,12 @@ impl Control {
         let identity = setup.identity.clone();
         let files = state_files(setup.state_dir);
         let awaited = vec![files.failover.clone(), files.address_indexes.clone()];
+        let cluster = setup.cluster.parse().unwrap();
+        let store = KeyStore { file: setup.key_file.to_owned(), secret: None };
         let (reconciler, exchange) = process.enter(|| start_tasks(setup, files));
-        Self { process, reconciler, identity, exchange, files: awaited }
+        let key_rotation = KeyRotation::new(cluster, store, exchange.clone());
+        process.spawn(key_rotation.clone().run(Drain::new()));
+        Self { process, reconciler, identity, exchange, key_rotation, files: awaited }
     }
 
     pub fn tick(&self) {

@@ -27,6 +27,7 @@ mod bug;
 mod cluster;
 mod control;
 mod invariants;
+mod key_rotation;
 mod mesh;
 mod network;
 mod process;

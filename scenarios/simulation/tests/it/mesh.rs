@@ -116,7 +116,7 @@ impl Mesh {
     }
 
     /// Runs the mesh until a task has ended.
-    fn finish<T>(&mut self, mut task: JoinHandle<T>) -> Result<T, String> {
+    pub fn finish<T>(&mut self, mut task: JoinHandle<T>) -> Result<T, String> {
         let deadline = self.now + REQUEST_LIMIT;
         loop {
             self.tick();

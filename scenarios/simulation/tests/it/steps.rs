@@ -27,6 +27,7 @@ pub enum Step {
     StartOperation,
     CancelOperation,
     RotateRoot,
+    RotateKey,
     ExpireAuthority,
     Join,
     Eject,
@@ -42,7 +43,7 @@ pub enum Step {
 }
 
 /// Each step with its weight.
-const STEPS: [(Step, usize); 21] = [
+const STEPS: [(Step, usize); 22] = [
     (Step::CutOneWay, 2),
     (Step::Isolate, 2),
     (Step::KillMember, 2),
@@ -52,6 +53,7 @@ const STEPS: [(Step, usize); 21] = [
     (Step::StartOperation, 7),
     (Step::CancelOperation, 3),
     (Step::RotateRoot, 2),
+    (Step::RotateKey, 2),
     (Step::ExpireAuthority, 1),
     (Step::Join, 2),
     (Step::Eject, 1),
@@ -99,6 +101,7 @@ impl Mesh {
             Step::StartOperation => self.start_operation(at, other),
             Step::CancelOperation => self.cancel_operation(at),
             Step::RotateRoot => self.rotate_root(at),
+            Step::RotateKey => self.rotate_key(at)?,
             Step::ExpireAuthority => self.expire_authority(at),
             Step::Join if others.len() + 1 == MAX_CLUSTERS => {}
             Step::Join => self.add_cluster(at)?,

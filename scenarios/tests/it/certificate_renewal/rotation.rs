@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Output, Stdio},
     time::Duration,
 };
@@ -71,18 +71,6 @@ async fn wait_for_only_root(mesh: &RunningMesh, root: &str, source: &str) {
     .await;
 }
 
-/// Gives the control plane of us-east an empty directory for a plugin CA.
-async fn configure_cacerts(mesh: &RunningMesh) -> PathBuf {
-    let (dir, file) =
-        (mesh.dir.path().join("cacerts"), mesh.state.process_config(&mesh.cluster("us-east").name, "control"));
-    let mut config: Value = serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
-    config["ca"]["cacerts"] = dir.to_str().into();
-    std::fs::write(file, serde_saphyr::to_string(&config).unwrap()).unwrap();
-    std::fs::create_dir(&dir).unwrap();
-    mesh.restart("us-east", &["control"]).await;
-    dir
-}
-
 /// Writes a new intermediate CA. All have the same subject and root.
 async fn write_intermediate(dir: &Path) {
     let script = "
@@ -94,8 +82,25 @@ async fn write_intermediate(dir: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
+/// Rotates the federation key of us-east, after which us-west knows no other key of it.
+async fn rotate_federation_key(mesh: &RunningMesh) {
+    let federation = async |arguments: &str| {
+        let mut command = Command::new(binary());
+        command.arg("--state-dir").arg(mesh.dir.path()).arg("federation").args(arguments.split(' '));
+        let output = command.kill_on_drop(true).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()
+    };
+    let before = federation("status --at us-west -o json").await;
+    let rotation = federation("rotate-key us-east --timeout 90s -o json").await;
+    let after = federation("status --at us-west -o json").await;
+    assert_ne!(before[0]["key"], rotation["key"]);
+    assert_eq!(after[0]["key"], rotation["key"]);
+    assert_eq!(after[0]["retiring_key"], Value::Null);
+}
+
 async fn rotate_everything(mesh: &RunningMesh, cacerts: &Path) {
-    let (east, west) = tokio::join!(rotate(mesh, "us-east"), rotate(mesh, "us-west"));
+    let (east, west, ()) = tokio::join!(rotate(mesh, "us-east"), rotate(mesh, "us-west"), rotate_federation_key(mesh));
     wait_for_only_root(mesh, &east, "own").await;
     let mut roots = BTreeSet::from([east, west]);
     for _ in 0..2 {
@@ -114,7 +119,7 @@ async fn rotate_everything(mesh: &RunningMesh, cacerts: &Path) {
 async fn rotating_roots_intermediates_and_leaves_under_load_fails_no_request() {
     let rate = std::env::var("ISTHMUS_ROTATION_RATE").map_or(DEFAULT_RATE, |rate| rate.parse().unwrap());
     let mesh = start(127, Some(LEAF_SECONDS)).await;
-    let cacerts = configure_cacerts(&mesh).await;
+    let cacerts = mesh.state.cacerts_dir(&mesh.cluster("us-east").name);
     mesh.wait_for_health("us-west", "us-east", "alive", TIMEOUT).await;
     let address = mesh.service_address("us-west", "echo").await;
     let mut stream = tcp(address).await;
