@@ -12,11 +12,11 @@ use std::{
 };
 
 use isthmus_base::{
-    disk,
+    certificate, disk,
     drain::Drain,
     gateway_credential,
     identity::{Identity, Leaf},
-    trust::TrustRoots,
+    trust::{Lineage, TrustRoots},
     wall_clock,
 };
 use isthmus_types::name::{ClusterName, MeshDomain, SpiffeId, TrustDomain};
@@ -194,11 +194,19 @@ impl Ca {
         self.0.roots.subscribe()
     }
 
-    /// Returns the validity of the certificate that signs, as (not before, not after).
+    /// Returns the validity of the certificate that signs, as (not before, not after). If an intermediate certificate
+    /// above it expires first, that one counts, because the CA cannot be loaded afterwards.
     #[must_use]
     pub fn validity(&self) -> (SystemTime, SystemTime) {
         let signer = self.signer();
-        (signer.not_before, signer.not_after)
+        let now = SystemTime::now();
+        // A chain may carry an expired certificate that it does not need.
+        let above = signer
+            .intermediates
+            .iter()
+            .flat_map(certificate::validity)
+            .filter(|(_, end)| (now..signer.not_after).contains(end));
+        above.min_by_key(|(_, end)| *end).unwrap_or((signer.not_before, signer.not_after))
     }
 
     /// Returns the trust anchors in the form that verifies chains.
@@ -223,7 +231,18 @@ impl Ca {
     /// # Errors
     /// Fails if the request cannot be used, or if `id` is in another trust domain.
     pub fn issue(&self, id: &SpiffeId, csr: &[u8], ttl: Option<Duration>) -> Result<IssueResponse, CaError> {
-        let issued = self.sign(id, &leaf::verified_public_key(csr)?, ttl)?;
+        self.issue_in_lineage(id, csr, None, ttl)
+    }
+
+    /// As [`Ca::issue`], for a caller whose proof may be an earlier certificate.
+    pub(crate) fn issue_in_lineage(
+        &self,
+        id: &SpiffeId,
+        csr: &[u8],
+        lineage: Option<Lineage>,
+        ttl: Option<Duration>,
+    ) -> Result<IssueResponse, CaError> {
+        let issued = self.sign(id, &leaf::verified_public_key(csr)?, lineage, ttl)?;
         Ok(IssueResponse {
             chain: issued.chain.iter().map(|der| der.to_vec()).collect(),
             roots: self.roots().iter().map(|der| der.to_vec()).collect(),
@@ -238,7 +257,7 @@ impl Ca {
     /// As [`Ca::issue`].
     pub fn issue_local(&self, id: &SpiffeId) -> Result<Leaf, CaError> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let issued = self.sign(id, &key, None)?;
+        let issued = self.sign(id, &key, None, None)?;
         Ok(Leaf::new(issued.chain, &key.serialize_der())?.with_credential(issued.credential, issued.credential_keys))
     }
 
@@ -290,7 +309,13 @@ impl Ca {
         Arc::clone(&self.0.signer.lock())
     }
 
-    fn sign(&self, id: &SpiffeId, key: &impl PublicKeyData, ttl: Option<Duration>) -> Result<Issued, CaError> {
+    fn sign(
+        &self,
+        id: &SpiffeId,
+        key: &impl PublicKeyData,
+        lineage: Option<Lineage>,
+        ttl: Option<Duration>,
+    ) -> Result<Issued, CaError> {
         if id.trust_domain() != self.trust_domain() {
             return Err(CaError::PermissionDenied(format!(
                 "{id} is not in {}, the only trust domain that this CA issues for",
@@ -304,7 +329,7 @@ impl Ca {
         if now >= signer.not_after {
             return Err(CaError::SignerExpired);
         }
-        let (certificate, not_after) = leaf::sign(id, key, &signer, now, ttl)?;
+        let (certificate, not_after) = leaf::sign(id, key, lineage, &signer, now, ttl)?;
         let mut keys = self.0.credential_keys.lock();
         if !self.0.settings.replicated
             && let Err(error) = keys.rotate(now)

@@ -1,6 +1,7 @@
 //! Randomness and dates that every certificate needs.
 
 pub(crate) use isthmus_base::certificate::BACKDATE;
+use isthmus_base::trust::Lineage;
 use rcgen::SerialNumber;
 
 use crate::CaError;
@@ -14,9 +15,19 @@ pub(crate) fn random_bytes(length: usize) -> Result<Vec<u8>, CaError> {
 
 /// Returns a serial number of 127 random bits (RFC 5280, 4.1.2.2: positive, at most 20 bytes).
 pub(crate) fn random_serial() -> Result<SerialNumber, CaError> {
-    let mut bytes = random_bytes(16)?;
+    Ok(positive_serial(random_bytes(16)?))
+}
+
+/// Returns a serial number of 63 random bits, followed by the lineage.
+pub(crate) fn renewal_serial(lineage: Lineage) -> Result<SerialNumber, CaError> {
+    let mut bytes = random_bytes(8)?;
+    bytes.extend(lineage.as_bytes());
+    Ok(positive_serial(bytes))
+}
+
+fn positive_serial(mut bytes: Vec<u8>) -> SerialNumber {
     if let Some(first) = bytes.first_mut() {
         *first &= 0x7f;
     }
-    Ok(SerialNumber::from_slice(&bytes))
+    SerialNumber::from_slice(&bytes)
 }

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use isthmus_base::grpc::PeerIdentity;
+use isthmus_base::grpc::{PeerIdentity, lineage_of};
 use isthmus_types::name::{SYSTEM_NAMESPACE, SpiffeId};
 pub use isthmus_wire::identity::AmbientPod;
 use isthmus_wire::identity::{
@@ -140,10 +140,12 @@ impl Service {
 impl CertificateAuthority for Service {
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
         let peer = PeerIdentity::from_request(&request);
+        // A token begins a new lineage, by which the rightful process outlives a revocation.
+        let lineage = lineage_of(&request).filter(|_| request.get_ref().enrolment.is_empty());
         let request = request.into_inner();
         let id = self.identity_for(peer, &request).await?;
         let ttl = (request.ttl_seconds > 0).then(|| Duration::from_secs(request.ttl_seconds.into()));
-        let response = self.ca.issue(&id, &request.csr, ttl).map_err(|error| to_status(&error))?;
+        let response = self.ca.issue_in_lineage(&id, &request.csr, lineage, ttl).map_err(|error| to_status(&error))?;
         tracing::debug!(%id, "certificate issued");
         Ok(Response::new(response))
     }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use isthmus_base::trust::Lineage;
 use isthmus_types::name::SpiffeId;
 use rcgen::{
     Certificate, CertificateParams, DistinguishedName, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PublicKeyData,
@@ -12,7 +13,7 @@ use x509_parser::{certification_request::X509CertificationRequest, prelude::From
 
 use crate::{
     CaError,
-    crypto::{BACKDATE, random_serial},
+    crypto::{BACKDATE, random_serial, renewal_serial},
     signer::Signer,
 };
 
@@ -42,10 +43,12 @@ pub(crate) fn verified_public_key(csr: &[u8]) -> Result<SubjectPublicKeyInfo, Ca
     Ok(key)
 }
 
-/// Signs a leaf for `id` and returns it with its expiry, which is never later than that of the signer.
+/// Signs a leaf for `id` and returns it with its expiry, which is never later than that of the signer. Without a
+/// lineage, the leaf begins a new one.
 pub(crate) fn sign(
     id: &SpiffeId,
     key: &impl PublicKeyData,
+    lineage: Option<Lineage>,
     signer: &Signer,
     now: SystemTime,
     ttl: Duration,
@@ -58,7 +61,7 @@ pub(crate) fn sign(
     let end = end.min(signer.not_after.into());
     params.not_before = begin - BACKDATE;
     params.not_after = end;
-    params.serial_number = Some(random_serial()?);
+    params.serial_number = Some(lineage.map_or_else(random_serial, renewal_serial)?);
     params.distinguished_name = DistinguishedName::new();
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

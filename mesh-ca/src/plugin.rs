@@ -69,7 +69,8 @@ impl PluginCa {
             plugin_files: Some(files.stored_files()),
             generation: 0,
         };
-        verify_signer(&files, &signer, &roots, domain, now)?;
+        verify_signer(&files, &signer, &roots, domain, now)
+            .map_err(|error| files.uri_constraint_error().unwrap_or(error))?;
         Ok(Self { signer })
     }
 
@@ -118,7 +119,8 @@ fn verify_signer(
     };
     let id = SpiffeId::system(domain, "control").map_err(|error| unusable(error.to_string()))?;
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| unusable(error.to_string()))?;
-    let (leaf, _) = leaf::sign(&id, &key, signer, now, leaf::MIN_TTL).map_err(|error| unusable(error.to_string()))?;
+    let (leaf, _) =
+        leaf::sign(&id, &key, None, signer, now, leaf::MIN_TTL).map_err(|error| unusable(error.to_string()))?;
     let chain = signer.chain_for(leaf.der());
     let under_signer = TrustRoots::for_domain(domain, [signer.anchor.clone()]);
     tls::verify_chain(&under_signer, &chain, now).map_err(|error| unusable(error.to_string()))?;

@@ -7,10 +7,20 @@ mod host;
 pub mod process_config;
 pub mod prometheus;
 
-use std::{fs, net::SocketAddr, path::Path, time::Duration};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context, Result};
+use isthmus_ca::{
+    CaError, PluginCa,
+    enrol::{self, EnrolmentRequest},
+};
 use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
+use isthmus_runtime::enrolment::Enrolment;
 use serde::Serialize;
 
 use crate::{
@@ -38,12 +48,19 @@ pub fn write(plan: &Plan, state: &StateDir) -> Result<()> {
 
 fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
     let name = &cluster.name;
-    for dir in [state.config_dir(name), state.cluster_dir(name).join("run"), state.cluster_dir(name).join("enrol")] {
+    for dir in [
+        state.config_dir(name),
+        state.cacerts_dir(name),
+        state.cluster_dir(name).join("run"),
+        state.cluster_dir(name).join("enrol"),
+    ] {
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
     if let Some(settings) = &plan.host {
         #[cfg(target_os = "linux")]
-        access::keep_readable(&state.config_dir(name));
+        for dir in [state.config_dir(name), state.cacerts_dir(name)] {
+            access::keep_readable(&dir);
+        }
         write_yaml(&state.config_dir(name).join(host::CLUSTER_FILE), &host::mesh_cluster(settings, cluster))?;
     }
     isthmus_runtime::federation_key::load_or_create(state.federation_key(name))
@@ -79,7 +96,7 @@ pub(crate) fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateD
         None => (SYSTEM_NAMESPACE, process.role.subcommand(), process.full_name()),
     };
     let ca_dir = state.process_dir(&cluster.name, "control").join("ca");
-    let request = isthmus_ca::enrol::EnrolmentRequest {
+    let request = EnrolmentRequest {
         trust_domain: cluster.name.trust_domain(&plan.mesh),
         namespace,
         service_account: account,
@@ -87,10 +104,21 @@ pub(crate) fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateD
         ttl: ENROLMENT_TTL,
         control: &SocketAddr::new(cluster.addresses().control(), ports::CONTROL).to_string(),
     };
-    let enrolment = isthmus_ca::enrol::mint(&ca_dir, &request)
+    let enrolment = mint(&ca_dir, &state.cacerts_dir(&cluster.name), &request)
         .with_context(|| format!("{} of {} has no enrolment token", process.name, cluster.name))?;
     let bytes = serde_json::to_vec_pretty(&enrolment)?;
     isthmus_runtime::disk::write_atomic(&path, &bytes).with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn mint(ca_dir: &Path, cacerts: &Path, request: &EnrolmentRequest<'_>) -> Result<Enrolment, CaError> {
+    let now = SystemTime::now();
+    // If the CA has expired while the machine was off, control signs with its successor without an announcement.
+    if PluginCa::load(ca_dir, &request.trust_domain, now).is_err()
+        && let Ok(successor) = PluginCa::read_dir(cacerts, &request.trust_domain, now)
+    {
+        return enrol::mint_with_plugin(ca_dir, &successor, request);
+    }
+    enrol::mint(ca_dir, request)
 }
 
 pub(crate) fn write_yaml(path: &Path, value: &impl Serialize) -> Result<()> {

@@ -6,6 +6,7 @@
 //! prometheus.yaml, alerts.yaml      configuration for a Prometheus that scrapes the mesh
 //! logs/<cluster>/<process>.log      output of each process
 //! clusters/<cluster>/config/        the cluster's configuration; edit it while the mesh runs
+//! clusters/<cluster>/cacerts/       a CA of your own and revocation lists, if you put them there
 //! clusters/<cluster>/run/, enrol/   configuration and enrolment of each process
 //! clusters/<cluster>/<process>/     state of each process
 //! ```
@@ -113,6 +114,12 @@ impl StateDir {
     #[must_use]
     pub fn enrolment(&self, cluster: &ClusterName, process: &str) -> PathBuf {
         self.cluster_dir(cluster).join("enrol").join(format!("{process}.json"))
+    }
+
+    /// Directory in which control looks for a plugin CA and revocation lists.
+    #[must_use]
+    pub fn cacerts_dir(&self, cluster: &ClusterName) -> PathBuf {
+        self.cluster_dir(cluster).join("cacerts")
     }
 
     /// Federation key of a cluster.

@@ -18,7 +18,7 @@ use isthmus_types::name::SpiffeId;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::ServerName;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite},
     net::{TcpListener, TcpStream},
     sync::mpsc,
 };
@@ -36,6 +36,7 @@ use crate::{
     lookup,
     slots::Slots,
     tls::{self, AllowedPeers},
+    trust::Lineage,
 };
 
 /// The ALPN protocol of gRPC.
@@ -74,6 +75,13 @@ impl PeerIdentity {
 struct Caller {
     identity: PeerIdentity,
     binding: Option<ChannelBinding>,
+    lineage: Option<Lineage>,
+}
+
+/// Returns the lineage of the certificate with which a request has arrived.
+#[must_use]
+pub fn lineage_of<T>(request: &tonic::Request<T>) -> Option<Lineage> {
+    request.extensions().get::<Caller>()?.lineage
 }
 
 /// Returns the binding of the TLS session in which a request has arrived.
@@ -151,6 +159,14 @@ async fn connect(config: Arc<ClientConfig>, address: &str) -> io::Result<client:
     let name = ServerName::try_from("isthmus.internal").map_err(io::Error::other)?;
     let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, stream));
     handshake.await.map_err(timed_out(HANDSHAKE_TIMEOUT))?.map_err(explain)
+}
+
+/// Returns true if the server refuses the client's certificate. A failed call seldom shows that: TLS 1.3 sends the alert
+/// after the client's handshake has ended, and HTTP/2 then reports only a closed connection.
+pub(crate) async fn refuses_certificate(config: Arc<ClientConfig>, address: &str) -> bool {
+    let Ok(mut stream) = connect(config, address).await else { return false };
+    let first_byte = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.read_u8()).await;
+    matches!(first_byte, Ok(Err(error)) if tls::is_certificate_alert(&error))
 }
 
 /// Returns the message of a failed call with all its causes. "transport error" alone does not help.

@@ -15,7 +15,7 @@ use isthmus_types::name::SpiffeId;
 use isthmus_wire::identity::GatewayCredential;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::{
     certificate,
@@ -128,6 +128,7 @@ struct Shared {
     trust_version: AtomicU64,
     leaf_changes: watch::Sender<u64>,
     trust_changes: watch::Sender<u64>,
+    control_failures: Notify,
 }
 
 impl Identity {
@@ -141,6 +142,7 @@ impl Identity {
             trust_version: AtomicU64::new(1),
             leaf_changes: watch::Sender::new(0),
             trust_changes: watch::Sender::new(1),
+            control_failures: Notify::new(),
         }))
     }
 
@@ -212,6 +214,17 @@ impl Identity {
     #[must_use]
     pub fn spiffe(&self) -> SpiffeId {
         self.0.leaf.load().spiffe.clone()
+    }
+
+    /// Reports that no stream to control could be opened. The task that renews the certificate then checks whether
+    /// control refuses it.
+    pub fn report_control_failure(&self) {
+        self.0.control_failures.notify_waiters();
+    }
+
+    /// Ends at the next [`Identity::report_control_failure`].
+    pub(crate) async fn control_failure(&self) {
+        self.0.control_failures.notified().await;
     }
 
     /// Ends at the next [`Identity::set_leaf`].

@@ -234,12 +234,12 @@ pub fn explain(error: &std::io::Error) -> String {
 pub fn explain_alert(error: std::io::Error) -> std::io::Error {
     const REASON: &str = "the peer refused the certificate of this process: is a clock wrong, or is the certificate \
                           revoked or its root unknown there?";
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateUnknown)) => {
-            std::io::Error::new(error.kind(), REASON)
-        }
-        _ => error,
-    }
+    if is_certificate_alert(&error) { std::io::Error::new(error.kind(), REASON) } else { error }
+}
+
+pub(crate) fn is_certificate_alert(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
+    matches!(cause, Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateUnknown)))
 }
 
 /// As [`explain`], from the text of an error. QUIC has nothing else, and also sends it to the peer.

@@ -2,6 +2,7 @@
 //! one cluster cannot vouch for identities of another. Likewise, a cluster cannot revoke the certificates of another
 //! for the rest of the mesh.
 
+mod lineage;
 mod revocation_list;
 
 use std::{collections::BTreeMap, time::UNIX_EPOCH};
@@ -14,7 +15,10 @@ use isthmus_types::{
 };
 use rustls_pki_types::{CertificateDer, TrustAnchor, UnixTime, pem::PemObject};
 
-pub use self::revocation_list::{InvalidList, MAX_REVOCATION_BYTES, RevocationList};
+pub use self::{
+    lineage::Lineage,
+    revocation_list::{InvalidList, MAX_REVOCATION_BYTES, RevocationList},
+};
 use crate::{
     certificate,
     spiffe::{PeerRefused, claimed_spiffe_id},

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use isthmus_base::{certificate, tls::PeerRefused};
 use rcgen::KeyPair;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::{error::PluginCaError, signer::key_matches};
 
@@ -20,6 +20,8 @@ const MAX_CHAIN_LENGTH: usize = 4;
 
 pub(super) const REISSUE_REMEDY: &str =
     "have your certificate authority issue a certificate that may sign others (CA:TRUE, keyCertSign)";
+const CONSTRAINT_REMEDY: &str = "have it issued without that constraint (constraints on DNS names work); the mesh itself \
+                                 accepts a cluster's certificate authority only for that cluster's trust domain";
 const CLOCK_REMEDY: &str = "wait until then, or correct the clock";
 
 type Validity = (SystemTime, SystemTime);
@@ -187,6 +189,19 @@ impl<'a> PluginFiles<'a> {
         Ok(intermediates)
     }
 
+    /// Names the first certificate with a name constraint on URIs. webpki verifies no workload under such a certificate.
+    pub(super) fn uri_constraint_error(&self) -> Option<PluginCaError> {
+        [self.layout.certificate, self.layout.root, self.layout.chain].into_iter().find_map(|entry| {
+            let certificates = self.certificates(entry).ok()?;
+            let constrained = certificates.iter().flat_map(certificate::parse).find(has_uri_constraint)?;
+            let reason = format!(
+                "{} has a name constraint on URIs, and URI constraints are not supported",
+                constrained.subject()
+            );
+            Some(self.error(entry, reason, CONSTRAINT_REMEDY))
+        })
+    }
+
     /// Explains why the test leaf could not be verified under the root.
     pub(super) fn chain_error(&self, error: &PeerRefused) -> PluginCaError {
         match error {
@@ -207,4 +222,10 @@ impl<'a> PluginFiles<'a> {
             ),
         }
     }
+}
+
+fn has_uri_constraint(certificate: &X509Certificate<'_>) -> bool {
+    let Ok(Some(constraints)) = certificate.name_constraints() else { return false };
+    let lists = constraints.value.permitted_subtrees.iter().chain(&constraints.value.excluded_subtrees);
+    lists.flatten().any(|subtree| matches!(subtree.base, GeneralName::URI(_)))
 }

@@ -3,7 +3,7 @@
 //! A revocation is withdrawn only on purpose: by a later list of the same authority, or by an empty file. A file that is
 //! missing, invalid or older changes nothing.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_base::{
@@ -19,6 +19,8 @@ pub const ENTRY: &str = "ca-crl.pem";
 /// The file with the lists in force, in the CA's directory and in the Secret that replicas share.
 pub const FILE: &str = "revocations.json";
 const FORMAT_VERSION: u32 = 1;
+/// A list outlives its CA for this long, because it also revokes the renewals that the next CA has signed.
+const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The reason for which `ca-crl.pem`, or one of its lists, is not in force.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,8 +76,9 @@ impl Revocations {
             Ok(lists) => lists,
             Err(error) => return vec![error],
         };
+        let is_recent = |old: &RevocationList| lists.iter().all(|list| list.this_update < old.this_update + RETENTION);
         // The list of an earlier CA is needed until that is no longer trusted.
-        self.0.retain(|old| lists.contains(old) || concerns_any(old, authorities.known));
+        self.0.retain(|old| lists.contains(old) || concerns_any(old, authorities.known) || is_recent(old));
         lists.into_iter().filter_map(|list| self.insert(list, authorities).err()).collect()
     }
 
@@ -172,7 +175,7 @@ fn check_size<'a>(lists: impl Iterator<Item = &'a [u8]>) -> Result<(), InvalidLi
 }
 
 fn revokes_any(list: &RevocationList, certificates: &[CertificateDer<'_>]) -> bool {
-    certificates.iter().flat_map(certificate::parse).any(|certificate| list.revokes(&certificate))
+    certificates.iter().flat_map(certificate::parse).any(|one| list.revokes(&one) || list.revokes_lineage_of(&one))
 }
 
 fn concerns_any(list: &RevocationList, authorities: &[CertificateDer<'_>]) -> bool {

@@ -1,5 +1,7 @@
 //! Processes enrol at a CA on loopback and renew their certificates.
 
+mod stolen;
+
 use std::{
     net::SocketAddr,
     path::PathBuf,

@@ -74,8 +74,13 @@ impl ConfigBuilder<'_> {
 
     fn control(&self, process: &Process) -> Value {
         let dns_client = self.cluster.client_workload().map(|client| self.cluster.address_of(client));
-        let mut config = json!({
+        let mut ca = json!({ "cacerts": self.state.cacerts_dir(&self.cluster.name) });
+        if let (Some(seconds), Some(ca)) = (self.plan.tuning.leaf_ttl_seconds, ca.as_object_mut()) {
+            ca.insert("leaf_ttl_seconds".into(), seconds.into());
+        }
+        json!({
             "common": self.system_common_section(process),
+            "ca": ca,
             "config_dir": self.state.config_dir(&self.cluster.name),
             "federation_key": self.state.federation_key(&self.cluster.name),
             "member": self.member_address(),
@@ -83,11 +88,7 @@ impl ConfigBuilder<'_> {
             "advertise_gateways": { "udp": self.gateway_addresses(ports::GATEWAY), "tcp": self.gateway_addresses(ports::GATEWAY) },
             "dns_for": dns_client,
             "zones": self.cluster.zones,
-        });
-        if let (Some(seconds), Some(config)) = (self.plan.tuning.leaf_ttl_seconds, config.as_object_mut()) {
-            config.insert("ca".into(), json!({ "leaf_ttl_seconds": seconds }));
-        }
-        config
+        })
     }
 
     fn federation(&self, process: &Process) -> Value {

@@ -124,14 +124,33 @@ impl CaClient {
         })
     }
 
-    /// Sends one request, authenticated by `identity` if possible, else by the token.
+    /// Returns true if control refuses the current certificate in a handshake.
+    pub(super) async fn is_refused(&self, identity: &Identity) -> bool {
+        let config = tls::client_config(identity, AllowedPeers::only(self.control_identity.clone()), &[grpc::ALPN]);
+        // The box keeps the state of a handshake out of the task, which is nearly always idle.
+        Box::pin(grpc::refuses_certificate(config, &self.enrolment.control)).await
+    }
+
+    /// Requests a certificate, authenticated by `identity` if possible, else by the token.
     pub(super) async fn request_leaf(&self, identity: Option<&Identity>) -> Result<Issued, IssueError> {
+        if let Some(proof) = self.client_identity(identity) {
+            let outcome = self.send_request(identity, Some(proof)).await;
+            // The token begins a new lineage, so a mere outage of control is no reason to use it.
+            if outcome.is_ok() || !self.is_refused(proof).await {
+                return outcome;
+            }
+        }
+        self.send_request(identity, None).await
+    }
+
+    /// Sends one request, authenticated by `proof` or else by the token. `identity` has the current roots.
+    async fn send_request(&self, identity: Option<&Identity>, proof: Option<&Identity>) -> Result<Issued, IssueError> {
         let key_error = |error: rcgen::Error| IssueError::Unavailable(format!("cannot make a key: {error}"));
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(key_error)?;
         let csr = rcgen::CertificateParams::default().serialize_request(&key).map_err(key_error)?;
         let accept = AllowedPeers::only(self.control_identity.clone());
-        let (config, enrolment) = match self.client_identity(identity) {
-            Some(identity) => (tls::client_config(identity, accept, &[grpc::ALPN]), String::new()),
+        let (config, enrolment) = match proof {
+            Some(proof) => (tls::client_config(proof, accept, &[grpc::ALPN]), String::new()),
             None => {
                 let now = self.source.read().map_err(|error| IssueError::Unavailable(error.to_string()))?;
                 let roots = match identity {

@@ -7,6 +7,7 @@ use crate::{
     backoff::Backoff,
     drain::Drain,
     identity::{Identity, Leaf},
+    trust::same_key,
     trust_report,
     wall_clock::wait_until,
 };
@@ -23,6 +24,8 @@ const SPREAD_ON_HOSTS: Duration = Duration::from_secs(1);
 const SPREAD_IN_PODS: Duration = Duration::from_secs(20);
 /// The longest delay between early renewals that leave the certificate outdated.
 const MAX_EARLY_DELAY: Duration = Duration::from_secs(600);
+/// The shortest time between two checks whether control refuses the certificate.
+const REFUSAL_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(super) async fn run(client: CaClient, identity: Identity, drain: Drain) {
     tokio::select! {
@@ -40,6 +43,7 @@ async fn renew_forever(client: &CaClient, identity: &Identity) {
         tokio::select! {
             () = wait_until(renewal_time(&identity.leaf(), SystemTime::now(), fastrand::f64())) => {}
             () = wait_until_outdated(client, identity, &mut early_delay) => {}
+            () = wait_until_refused(client, identity) => {}
         }
         let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
         let mut warned = false;
@@ -71,11 +75,28 @@ async fn wait_until_outdated(client: &CaClient, identity: &Identity, delay: &mut
     tokio::time::sleep(delay.next()).await;
 }
 
+/// A process that was not connected when its certificate was revoked never gets the list, because control refuses it.
+async fn wait_until_refused(client: &CaClient, identity: &Identity) {
+    loop {
+        tokio::time::sleep(REFUSAL_CHECK_INTERVAL).await;
+        identity.control_failure().await;
+        if client.is_refused(identity).await {
+            tracing::warn!("control refuses the certificate of this process; requesting a new one with the token");
+            return;
+        }
+    }
+}
+
 /// Returns true if the certificate is revoked, or not from the root that signs now.
 fn is_outdated(identity: &Identity) -> bool {
     let leaf = identity.leaf();
     let roots = identity.local_roots();
-    is_revoked(identity) || leaf.is_valid(SystemTime::now()) && trust_report::issuer(&leaf, &roots) != roots.first()
+    let signer = roots.first();
+    // After a renewal of the CA with the same key, the chain still has the CA's old certificate, which its issuer may revoke.
+    let has_old_chain =
+        leaf.chain().get(1).zip(signer).is_some_and(|(sent, signer)| sent != signer && same_key(sent, signer));
+    is_revoked(identity)
+        || leaf.is_valid(SystemTime::now()) && (has_old_chain || trust_report::issuer(&leaf, &roots) != signer)
 }
 
 async fn renew(client: &CaClient, identity: &Identity) -> Result<(), String> {

@@ -18,6 +18,7 @@ use super::{Caller, ChannelBinding, PeerIdentity, anonymous::AnonymousLimits};
 use crate::{
     identity::Identity,
     tls::{self, TrustWatch, VerifiedPeer},
+    trust::Lineage,
 };
 
 /// A process learns over these connections that its own certificate is revoked, so they last this much longer.
@@ -49,7 +50,8 @@ impl Connected for PeerStream {
             TlsStream::Client(stream) => ChannelBinding::of(stream.get_ref().1),
             TlsStream::Server(stream) => ChannelBinding::of(stream.get_ref().1),
         };
-        Caller { identity: self.identity.clone(), binding }
+        let leaf = self.stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        Caller { identity: self.identity.clone(), binding, lineage: leaf.and_then(Lineage::of) }
     }
 }
 

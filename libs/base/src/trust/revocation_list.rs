@@ -10,6 +10,7 @@ use x509_parser::{
     prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Extension},
 };
 
+use super::lineage::Lineage;
 use crate::certificate;
 
 /// The most bytes of DER in all lists of one trust domain, about 1,800 certificates. Every proxy of the mesh gets them.
@@ -28,6 +29,7 @@ pub struct RevocationList {
     issuer_der: Vec<u8>,
     issuer_key_id: Option<Vec<u8>>,
     serials: BTreeSet<Vec<u8>>,
+    lineages: BTreeSet<Lineage>,
 }
 
 /// The reason for which a list cannot be used.
@@ -67,6 +69,10 @@ impl RevocationList {
             issuer_der: list.issuer().as_raw().to_vec(),
             issuer_key_id: certificate::issuer_key_id(list.extensions()).map(<[u8]>::to_vec),
             serials: list.iter_revoked_certificates().map(|entry| entry.serial().to_bytes_be()).collect(),
+            lineages: list
+                .iter_revoked_certificates()
+                .filter_map(|entry| Lineage::of_serial(entry.raw_serial()))
+                .collect(),
         })
     }
 
@@ -99,6 +105,13 @@ impl RevocationList {
             && key_ids.is_none_or(|(own, other)| own == other)
             && self.serials.contains(&certificate.serial.to_bytes_be())
     }
+
+    /// Returns true if the list names a certificate of the same lineage. The issuer does not count, because a thief also
+    /// renews when the cluster's CA is replaced.
+    #[must_use]
+    pub fn revokes_lineage_of(&self, certificate: &X509Certificate<'_>) -> bool {
+        Lineage::of_parsed(certificate).is_some_and(|lineage| self.lineages.contains(&lineage))
+    }
 }
 
 /// A distribution point only limits which certificates a list covers. Those that it names are revoked all the same.
@@ -114,7 +127,9 @@ pub(super) fn find_revoked(
     chain: &[X509Certificate<'_>],
     roots: &[X509Certificate<'_>],
 ) -> Option<String> {
-    let is_revoked = |certificate: &X509Certificate<'_>| lists.iter().any(|list| list.revokes(certificate));
+    let is_revoked = |certificate: &X509Certificate<'_>| {
+        lists.iter().any(|list| list.revokes(certificate) || list.revokes_lineage_of(certificate))
+    };
     let is_renewed = |root: &X509Certificate<'_>| {
         roots.iter().any(|other| other.public_key().raw == root.public_key().raw && !is_revoked(other))
     };

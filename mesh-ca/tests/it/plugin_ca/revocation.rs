@@ -118,3 +118,14 @@ fn a_revoked_authority_cannot_be_plugged_in_again() {
     std::fs::write(dir.path().join(FILE), in_force(&root, &der(&old)).encode().unwrap()).unwrap();
     assert!(ca.announce(&read_plugin(&old.files(&[], &root)).unwrap()).unwrap_err().to_string().contains("revoked"));
 }
+
+#[test]
+fn the_list_of_a_retired_authority_stays_while_renewals_under_the_next_may_be_valid() {
+    let [root, retired, signer] = authorities();
+    let mut lists = in_force(&retired, &der(&root));
+    let authorities = Authorities { known: &[der(&signer)], signing: &[] };
+    for (year, count) in [(2020, 2), (2021, 1)] {
+        assert_eq!(lists.update(list(&signer, year, &[]).as_bytes(), authorities), []);
+        assert_eq!(lists.0.len(), count);
+    }
+}
