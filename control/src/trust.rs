@@ -136,6 +136,11 @@ impl MeshTrust {
         })
     }
 
+    /// Returns true if a local process may have a certificate from this root.
+    pub(crate) fn may_use(&self, root: u64) -> bool {
+        self.processes.iter().any(|process| process.issuer().is_none_or(|issuer| issuer == root))
+    }
+
     /// Returns the answer of `/api/trust`.
     #[must_use]
     pub fn rows(&self) -> Vec<TrustRow> {

@@ -5,6 +5,8 @@
 //! All replicas of control use one list. Each replica extends the expiry of its signer and of the one it announces.
 //! Merging two lists keeps every certificate with its later expiry, so the order of merging does not matter and no
 //! extension is lost. A certificate that no replica extends expires.
+//!
+//! A renewal of the signer with the same key takes the place of its old certificate, so renewals do not fill the list.
 
 use std::{
     cmp::Reverse,
@@ -14,11 +16,11 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_base::disk;
+use isthmus_base::{certificate, disk};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
-use crate::CaError;
+use crate::{CaError, signer::is_same_authority};
 
 /// The name of the file.
 pub(crate) const FILE: &str = "anchors.json";
@@ -86,6 +88,17 @@ impl AnchorList {
         self.extended(certificate, min_expiry, min_expiry)
     }
 
+    /// Returns the list in which `signer` stands for all certificates of the same authority, with their latest expiry.
+    fn with_renewals_folded(&self, signer: &[u8]) -> Self {
+        let is_same =
+            |(text, _): &(String, u64)| STANDARD.decode(text).is_ok_and(|der| is_same_authority(&der, signer));
+        let (same, mut others): (BTreeMap<_, _>, BTreeMap<_, _>) = self.0.iter().cloned().partition(is_same);
+        if let Some(expiry) = same.into_values().max() {
+            others.insert(STANDARD.encode(signer), expiry);
+        }
+        Self::from_expiries(others)
+    }
+
     fn unexpired(&self, now: u64) -> Self {
         Self(self.0.iter().filter(|(_, expiry)| *expiry > now).cloned().collect())
     }
@@ -125,14 +138,26 @@ impl Anchors {
         let certificate = STANDARD.encode(der);
         let min_ttl = self.leaf_ttl + CLOCK_MARGIN;
         let extension = (self.leaf_ttl / EXTENSIONS_PER_LEAF_TTL).max(Duration::from_secs(1));
-        let list =
-            self.list.extended(&certificate, unix_seconds(now + min_ttl), unix_seconds(now + min_ttl + extension));
+        let list = self.list.with_renewals_folded(der).extended(
+            &certificate,
+            unix_seconds(now + min_ttl),
+            unix_seconds(now + min_ttl + extension),
+        );
         self.persist(list.with_signer(&certificate))
     }
 
     /// Removes the certificates whose leaves have all expired.
     pub(crate) fn remove_expired(&mut self, now: SystemTime) -> Result<(), CaError> {
         self.persist(self.list.unexpired(unix_seconds(now)))
+    }
+
+    /// Removes what only takes up room: other certificates of the signer's authority, and certificates that have expired
+    /// themselves. An authority may live for less than a leaf is allowed to.
+    pub(crate) fn remove_needless(&mut self, signer: &[u8], now: SystemTime) -> Result<(), CaError> {
+        self.persist(self.list.with_renewals_folded(signer))?;
+        self.remove(|der| {
+            der != signer && certificate::validity(&der.into()).is_ok_and(|(_, end)| end + CLOCK_MARGIN < now)
+        })
     }
 
     /// Removes certificates before they expire.

@@ -5,7 +5,13 @@ use std::{collections::BTreeMap, time::SystemTime};
 use isthmus_base::certificate;
 use rcgen::{Issuer, KeyPair};
 use rustls_pki_types::CertificateDer;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::{
+    oid_registry::{
+        OID_X509_EXT_BASIC_CONSTRAINTS, OID_X509_EXT_EXTENDED_KEY_USAGE, OID_X509_EXT_KEY_USAGE,
+        OID_X509_EXT_NAME_CONSTRAINTS, OID_X509_EXT_SUBJECT_KEY_IDENTIFIER, Oid,
+    },
+    prelude::{FromDer, X509Certificate},
+};
 
 use crate::CaError;
 
@@ -16,6 +22,28 @@ pub type FileContents = BTreeMap<String, Vec<u8>>;
 pub(crate) fn key_matches(key: &KeyPair, certificate: &CertificateDer<'_>) -> bool {
     let parsed = X509Certificate::from_der(certificate);
     parsed.is_ok_and(|(_, parsed)| *parsed.public_key().subject_public_key.data == *key.public_key_raw())
+}
+
+/// Returns true if two certificates have the same key, subject and constraints, so that each verifies the leaves of the
+/// other.
+pub(crate) fn is_same_authority(first: &[u8], second: &[u8]) -> bool {
+    let Ok((_, first)) = X509Certificate::from_der(first) else { return false };
+    let Ok((_, second)) = X509Certificate::from_der(second) else { return false };
+    let compared = [
+        OID_X509_EXT_BASIC_CONSTRAINTS,
+        OID_X509_EXT_NAME_CONSTRAINTS,
+        OID_X509_EXT_KEY_USAGE,
+        OID_X509_EXT_EXTENDED_KEY_USAGE,
+        // OpenSSL finds the issuer of a leaf by this identifier.
+        OID_X509_EXT_SUBJECT_KEY_IDENTIFIER,
+    ];
+    first.public_key().raw == second.public_key().raw
+        && first.subject().as_raw() == second.subject().as_raw()
+        && compared.iter().all(|oid| extension(&first, oid) == extension(&second, oid))
+}
+
+fn extension<'a>(certificate: &X509Certificate<'a>, oid: &Oid<'a>) -> Option<&'a [u8]> {
+    certificate.extensions().iter().find(|extension| extension.oid == *oid).map(|extension| extension.value)
 }
 
 /// Signs leaf certificates.

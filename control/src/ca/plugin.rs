@@ -41,6 +41,11 @@ impl Source {
         }
     }
 
+    /// Returns true for a directory. Unlike an outage of the API server, a failure to read it does not pass by itself.
+    pub(super) fn is_directory(&self) -> bool {
+        matches!(self, Self::Directory(_))
+    }
+
     /// Reads the source. Returns `None` if there is no plugin CA.
     ///
     /// # Errors

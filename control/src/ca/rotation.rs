@@ -1,5 +1,5 @@
-//! Rotates plugin CAs. A new one is announced first, and signs after the other clusters had time to learn its root. An
-//! invalid one is reported, and the previous CA keeps signing.
+//! Rotates plugin CAs. A new one is announced first, and signs after the other clusters had time to learn its root. A
+//! renewal with the same key signs at once. An invalid one is reported, and the previous CA keeps signing.
 
 use std::sync::Arc;
 
@@ -31,6 +31,8 @@ enum Step {
     AlreadySigning,
     /// A new plugin CA was announced.
     Announce,
+    /// The plugin CA that signs has a new certificate, which needs no announcement.
+    Renew,
 }
 
 /// What the source had when it was last read.
@@ -118,6 +120,12 @@ impl Rotation {
                 }
                 self.observe(content.map(|content| content.entries));
             }
+            Err(reason) if self.source.is_directory() => {
+                self.is_fresh = false;
+                // The files are judged again once they can be read, even if they have not changed.
+                self.last_entries = None;
+                self.set_status(CaStatus { location: self.location(), error: Some(reason), ..CaStatus::default() });
+            }
             Err(reason) => {
                 self.is_fresh = false;
                 tracing::debug!(reason, source = self.source.location(), "the plugin CA cannot be read now; retrying");
@@ -140,6 +148,10 @@ impl Rotation {
                 (false, false, Some(reason))
             }
             Step::AlreadySigning => (true, false, None),
+            Step::Renew => {
+                tracing::info!(location, "the certificate authority was renewed with the same key");
+                (true, false, None)
+            }
             Step::Announce => (false, true, None),
         };
         self.set_status(CaStatus { location, signing, announced, error });
@@ -177,6 +189,10 @@ impl Rotation {
             Err(error) => return Step::Reject(error.to_string()),
         };
         match self.ca.announce(&ca) {
+            Ok(()) if self.ca.is_renewed_by(&ca) => {
+                self.pending = Some(PendingCa { ca, sign_at: None });
+                Step::Renew
+            }
             Ok(()) => {
                 self.pending = Some(PendingCa { ca, sign_at: None });
                 Step::Announce
@@ -192,6 +208,11 @@ impl Rotation {
     /// Returns true if the plugin CA in the source was signing, and another replica has replaced it since.
     fn was_replaced(&self) -> bool {
         self.status.lock().signing && self.ca.plugin_files() != self.last_entries.as_ref().map(as_pem_files)
+    }
+
+    /// Returns the plugin CA that only renews the signer, and so has nothing to wait for.
+    pub(super) fn renewal(&self) -> Option<&PluginCa> {
+        self.announced().filter(|plugin| self.is_fresh && self.ca.is_renewed_by(plugin) && !self.ca.signs_with(plugin))
     }
 
     /// Returns the plugin CA that may sign from now on.

@@ -21,6 +21,9 @@ use crate::{api::RotateRequest, trust::MeshTrust};
 const MAX_IGNORED: usize = 256;
 /// The longest of these names, in bytes.
 const MAX_NAME: usize = 400;
+/// The number of roots that stay trusted for the lifetime of a certificate, even if no process uses them. It is half of
+/// what other clusters accept.
+const KEPT_ROOTS: usize = 8;
 
 /// The reason why a rotation does not start.
 #[derive(Debug, thiserror::Error)]
@@ -122,6 +125,8 @@ impl Steps<'_> {
             (_, true) => Step::Switched,
             (step, false) => match self.wanted_successor(state) {
                 None => Step::Superseded,
+                // A renewal is not announced, so nobody would acknowledge it.
+                Some(renewal) if self.ca.is_renewed_by(&renewal) => return Some(renewal),
                 Some(_) if !may_proceed => return None,
                 Some(_) if step == Step::Announced => Step::Acknowledged,
                 successor => return successor,
@@ -129,6 +134,17 @@ impl Steps<'_> {
         };
         state.complete(done, now_ms);
         None
+    }
+
+    /// Retires the oldest roots that no process uses, so that an issuer which often replaces the key never fills the trust
+    /// bundle.
+    pub(super) fn make_room(&self, state: &mut RotationState, mesh: &MeshTrust) {
+        let announced = self.plugin.and_then(Rotation::announced).map(PluginCa::certificate);
+        let roots = self.ca.roots();
+        let oldest = roots.iter().skip(KEPT_ROOTS).filter(|root| Some(*root) != announced);
+        for root in oldest.map(|root| fingerprint(root)).filter(|root| !mesh.may_use(*root)) {
+            state.retire(root);
+        }
     }
 
     /// Returns the announced CA, unless it has expired or the operator has changed the plugin CA since.

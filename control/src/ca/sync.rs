@@ -185,6 +185,7 @@ impl CaSync {
         let mut successor = None;
         match request {
             Some((request, author)) => steps.start(&mut state, request, author)?,
+            None if mesh.is_active && state.running().is_none() => steps.make_room(&mut state, &mesh),
             None if mesh.is_active => successor = steps.advance(&mut state, &mesh, self.handle.delays),
             None => {}
         }
@@ -202,6 +203,9 @@ impl CaSync {
     /// Returns the plugin CA that signs from now on without an operator's command.
     fn due_plugin(&self, now: SystemTime) -> Option<&PluginCa> {
         let (rotation, mesh) = (self.rotation.as_ref()?, self.handle.mesh());
+        if let Some(renewal) = rotation.renewal() {
+            return Some(renewal);
+        }
         let root = format_fingerprint(fingerprint(rotation.announced()?.certificate()));
         let is_accepted = mesh.clusters.values().all(|cluster| cluster.summary.trusted.contains(&root));
         let is_urgent = self.ca.validity().1 < now + MAX_UNATTENDED_WAIT;

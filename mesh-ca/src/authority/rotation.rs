@@ -11,7 +11,7 @@ use crate::{
     anchors::Anchors,
     plugin::{CERTIFICATE, CHAIN, KEY, PluginCa, ROOT},
     rotation::RotationState,
-    signer::Signer,
+    signer::{Signer, is_same_authority},
     store,
 };
 
@@ -55,12 +55,22 @@ impl Ca {
         current.anchor == other.anchor && current.intermediates == other.intermediates
     }
 
-    /// Adds a plugin CA to the trust anchors before it signs.
+    /// Returns true if this plugin CA has the key, subject and constraints of the signer. Everyone who trusts the signer
+    /// accepts its certificates, so it may sign at once.
+    #[must_use]
+    pub fn is_renewed_by(&self, plugin: &PluginCa) -> bool {
+        is_same_authority(&self.signer().anchor, plugin.certificate())
+    }
+
+    /// Adds a plugin CA to the trust anchors before it signs, unless it only renews the signer.
     ///
     /// # Errors
     /// Fails if the disk does, if it is revoked, or if there are too many trust anchors. Nothing is changed then.
     pub fn announce(&self, plugin: &PluginCa) -> Result<(), CaError> {
         crate::plugin::revocations::check_signer(&self.0.dir, &plugin.signer)?;
+        if self.is_renewed_by(plugin) {
+            return Ok(());
+        }
         self.update_anchors(|anchors| anchors.announce(&plugin.signer.anchor, SystemTime::now()))
     }
 
@@ -90,6 +100,7 @@ impl Ca {
         let signer = self.signer();
         self.update_anchors(|anchors| {
             anchors.set_signer(&signer.anchor, now)?;
+            anchors.remove_needless(&signer.anchor, now)?;
             anchors.remove_expired(now)
         })
     }
@@ -103,6 +114,8 @@ impl Ca {
         let signer = self.signer();
         let rotation = self.rotation();
         anchors.remove(|anchor| rotation.is_retired(anchor) && *anchor != *signer.anchor)?;
+        // Lists merge by union, so another replica may have brought these back.
+        anchors.remove_needless(&signer.anchor, SystemTime::now())?;
         let mut certificates = anchors.certificates();
         let bytes = anchors.to_bytes()?;
         // A replica that has not switched yet keeps extending the old signer.

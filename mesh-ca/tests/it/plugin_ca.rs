@@ -1,6 +1,7 @@
 //! A plugin CA in the layout of Istio's `cacerts`: what is accepted, and the errors for what is refused.
 
 use crate::crl;
+mod renewal;
 mod revocation;
 
 use std::time::{Duration, SystemTime};
@@ -208,6 +209,46 @@ fn certificates_that_may_not_sign_or_are_not_valid_now_are_refused() {
     });
     let error = refusal(middle.intermediate(|_| {}).files(&[&middle], &root), |_| {});
     assert!(error.contains("cert-chain.pem: one of its certificates expired"), "{error}");
+}
+
+#[test]
+fn a_uri_constraint_is_named_wherever_it_is_and_a_dns_constraint_works() {
+    const DNS: u8 = 0x82;
+    const URI: u8 = 0x86;
+    // rcgen has no constraints on URIs. This is the DER of one permitted subtree.
+    let constrain = |tag: u8| {
+        move |params: &mut rcgen::CertificateParams| {
+            let content = [&[0x30, 20, 0xa0, 18, 0x30, 16, tag, 14][..], b"east.mesh.test"].concat();
+            params.custom_extensions.push(rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 30], content));
+        }
+    };
+    let root = Authority::root(|_| {});
+    read_plugin(&root.intermediate(constrain(DNS)).files(&[], &root)).unwrap();
+    let middle = root.intermediate(constrain(URI));
+    let limited_root = Authority::root(constrain(URI));
+    for (entry, files) in [
+        (CERTIFICATE, middle.files(&[], &root)),
+        (CHAIN, middle.intermediate(|_| {}).files(&[&middle], &root)),
+        (ROOT, limited_root.intermediate(|_| {}).files(&[], &limited_root)),
+    ] {
+        let error = read_plugin(&files).err().unwrap();
+        assert!(error.entry == entry && error.reason.ends_with("URI constraints are not supported"), "{error}");
+    }
+}
+
+#[test]
+fn a_chain_of_three_may_name_its_middle_as_the_root_and_expires_with_it() {
+    let root = Authority::root(|_| {});
+    let end = OffsetDateTime::now_utc() + HOUR;
+    let middle = root.intermediate(|params| {
+        params.distinguished_name.push(rcgen::DnType::CommonName, "Vault");
+        params.not_after = end;
+    });
+    let signer = middle.intermediate(|_| {});
+    read_plugin(&signer.files(&[], &middle)).unwrap();
+    read_plugin(&signer.files(&[&middle, &root], &middle)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    assert!(plugin_ca(&dir, "east", &signer.files(&[&middle], &root)).validity().1 <= SystemTime::from(end));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use isthmus_ca::{
 };
 
 use super::*;
+use crate::ca::CaSync;
 
 /// Writes the four files of a self-signed CA.
 fn write_self_signed(dir: &std::path::Path) {
@@ -70,7 +71,7 @@ async fn a_new_ca_is_announced_then_signs_and_a_broken_one_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_secret_that_cert_manager_renews_with_the_same_key_is_announced_and_signs() {
+async fn a_secret_that_cert_manager_renews_with_the_same_key_signs_without_an_announcement() {
     let (state, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (mesh, cluster) = ("mesh.test".parse().unwrap(), "east".parse().unwrap());
     let key = rcgen::KeyPair::generate().unwrap();
@@ -86,20 +87,24 @@ async fn a_secret_that_cert_manager_renews_with_the_same_key_is_announced_and_si
     let read = || PluginCa::read_dir(dir.path(), &"east.mesh.test".parse().unwrap(), SystemTime::now()).unwrap();
     let ca = Ca::open_with_plugin(state.path(), &mesh, &cluster, read(), Settings::default()).unwrap();
     let source = Source::Directory(dir.path().to_owned());
-    let mut rotation = Rotation::new(source, ca.clone(), Duration::ZERO, None);
+    let mut rotation = Rotation::new(source, ca.clone(), Duration::from_secs(300), None);
     let status = rotation.status();
     rotation.poll().await;
     assert!(status.lock().signing && !rotation.was_replaced(), "the stored copy is the same CA");
 
     renew();
-    rotation.poll().await;
-    assert!(status.lock().announced && ca.roots().len() == 2, "{:?}", status.lock());
-    let now = Instant::now();
-    rotation.on_shared(now);
-    let signer_file = ca.next_signer(rotation.due(now).unwrap()).unwrap();
-    ca.merge_shared(&[(SIGNER.to_owned(), signer_file)].into(), SystemTime::now()).unwrap();
-    rotation.on_shared(now);
-    assert!(status.lock().signing && ca.signs_with(&read()) && !rotation.was_replaced());
+    let mut sync = CaSync::new(ca.clone(), None, Some(rotation));
+    sync.sync().await;
+    assert!(status.lock().signing && ca.signs_with(&read()), "{:?}", status.lock());
+    assert_eq!(ca.roots(), [read().certificate().clone()]);
+
+    // Not even root can read a directory as a file.
+    std::fs::create_dir(dir.path().join(CHAIN)).unwrap();
+    sync.sync().await;
+    assert!(status.lock().error.as_ref().unwrap().contains(CHAIN));
+    std::fs::remove_dir(dir.path().join(CHAIN)).unwrap();
+    sync.sync().await;
+    assert_eq!(status.lock().error, None);
 }
 
 fn load_saved(state: &tempfile::TempDir, ca: &Ca) -> PluginCa {

@@ -158,3 +158,27 @@ async fn a_new_plugin_ca_ends_a_rotation_and_signs_once_all_clusters_have_it() {
     replica.step(Behind::Nobody).await;
     assert!(replica.ca_status.lock().signing);
 }
+
+#[tokio::test]
+async fn new_keys_never_fill_the_trust_bundle_and_a_root_in_use_stays() {
+    let mut fixture = TwoReplicas::new().await;
+    let first = fixture.replicas[0].certificate();
+    let issuer = fingerprint(&fixture.replicas[0].signing_certificate());
+    let report = Some(Arc::new(TrustReport { roots: vec![], issuer }));
+    let stuck = Process { name: "stuck".into(), report, contact: Contact::Disconnected };
+    for _ in 0..20 {
+        let before = fixture.replicas[0].signing_certificate();
+        fixture.secrets.put_new_plugin_ca();
+        for _ in 0..3 {
+            let mut observed = mesh(&fixture.replicas[0], Behind::Nobody);
+            observed.processes.push(stuck.clone());
+            fixture.replicas[0].ca_sync.handle().observe(observed);
+            fixture.replicas[0].sync().await;
+            fixture.replicas[1].sync().await;
+        }
+        for replica in &fixture.replicas {
+            assert_ne!(replica.signing_certificate(), before);
+            assert!(replica.ca.roots().len() <= 9 && replica.trusts(&first));
+        }
+    }
+}
