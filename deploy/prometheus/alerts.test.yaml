@@ -193,6 +193,8 @@ tests:
       - *component
       - series: 'isthmus_certificate_expiry_timestamp_seconds{job="mesh",instance="a",certificate="authority"}'
         values: 2700000x29 2500000x30
+      - series: 'isthmus_certificate_start_timestamp_seconds{job="mesh",instance="a",certificate="authority"}'
+        values: -30000000x60
     alert_rule_test:
       - {alertname: IsthmusAuthorityExpiring, eval_time: 44m}
       - alertname: IsthmusAuthorityExpiring
@@ -200,7 +202,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, local_cluster: east}
             exp_annotations:
-              summary: The certificate authority of east expires within 30 days
+              summary: The certificate authority of east expires soon
+              runbook: docs/alerts/authority-expiring.md
+  - name: IsthmusAuthorityExpiring for an authority of two hours
+    interval: 1m
+    input_series:
+      - series: 'isthmus_component_info{job="mesh",instance="a",local_cluster="east"}'
+        values: 1x120
+      - series: 'isthmus_certificate_expiry_timestamp_seconds{job="mesh",instance="a",certificate="authority"}'
+        values: 7200x120
+      - series: 'isthmus_certificate_start_timestamp_seconds{job="mesh",instance="a",certificate="authority"}'
+        values: 0x120
+    alert_rule_test:
+      - {alertname: IsthmusAuthorityExpiring, eval_time: 104m}
+      - alertname: IsthmusAuthorityExpiring
+        eval_time: 107m
+        exp_alerts:
+          - exp_labels: {severity: warning, local_cluster: east}
+            exp_annotations:
+              summary: The certificate authority of east expires soon
               runbook: docs/alerts/authority-expiring.md
   - name: IsthmusPublicCertificateExpiring
     interval: 1m

@@ -132,13 +132,16 @@ groups:
       - alert: IsthmusAuthorityExpiring
         expr: |
           min by (local_cluster) (
-            isthmus_certificate_expiry_timestamp_seconds{certificate="authority"}
+            (
+              isthmus_certificate_expiry_timestamp_seconds{certificate="authority"} - time()
+              < (isthmus_certificate_expiry_timestamp_seconds - isthmus_certificate_start_timestamp_seconds) / 4
+            )
             * on (job, instance) group_left (local_cluster) isthmus_component_info
-          ) - time() < 30 * 86400
+          ) < 30 * 86400
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate authority of {{ $labels.local_cluster }} expires within 30 days"
+          summary: "The certificate authority of {{ $labels.local_cluster }} expires soon"
           runbook: docs/alerts/authority-expiring.md
       - alert: IsthmusPublicCertificateExpiring
         expr: |

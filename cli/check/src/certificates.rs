@@ -149,7 +149,7 @@ pub fn overdue_finding(pod: &str, row: &Value, now: i64) -> Option<Finding> {
 }
 
 /// Formats a duration in its largest suitable unit.
-fn format_duration(seconds: i64) -> String {
+pub(crate) fn format_duration(seconds: i64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),

@@ -6,7 +6,7 @@ use isthmus_kubernetes::roots_configmap::{CONFIGMAP_NAME, ROOTS_KEY};
 use serde_json::Value;
 use x509_parser::pem::Pem;
 
-use super::{collect::InstalledMesh, finding::Finding};
+use super::{certificates::format_duration, collect::InstalledMesh, finding::Finding};
 
 const DAY: i64 = 86_400;
 /// The time in seconds before its expiry at which the authority is reported, so that its replacement can be planned.
@@ -88,17 +88,15 @@ fn expiry_findings(roots: &str, now: i64) -> Vec<Finding> {
 
 fn expiry_finding(name: &str, (not_before, not_after): (i64, i64), now: i64) -> Finding {
     const SUBJECT: &str = "Certificate authority";
-    const REMEDY: &str = "plug in a new one: create Secret isthmus-system/cacerts with the files that Istio uses";
+    const REMEDY: &str = "put a new one into Secret isthmus-system/cacerts, or see why its issuer has not renewed it";
     let remaining = not_after - now;
-    // An intermediate authority may live for weeks only: it is reported in the last third of its lifetime.
-    let warning_time = EXPIRY_WARNING.min((not_after - not_before) / 3);
-    let days = remaining / DAY;
+    // An intermediate authority may live for days only, and its issuer usually renews it when a third of that is left.
+    let warning_time = EXPIRY_WARNING.min((not_after - not_before) / 4);
+    let time = format_duration(remaining.abs());
     match remaining {
-        ..=0 => Finding::error(SUBJECT, format!("{name} expired {} days ago", -days)).remedy(REMEDY),
-        _ if remaining < warning_time => {
-            Finding::warning(SUBJECT, format!("{name} expires in {days} days")).remedy(REMEDY)
-        }
-        _ => Finding::ok(SUBJECT, format!("{name} is valid for {days} more days")),
+        ..=0 => Finding::error(SUBJECT, format!("{name} expired {time} ago")).remedy(REMEDY),
+        _ if remaining < warning_time => Finding::warning(SUBJECT, format!("{name} expires in {time}")).remedy(REMEDY),
+        _ => Finding::ok(SUBJECT, format!("{name} is valid for another {time}")),
     }
 }
 
@@ -151,6 +149,8 @@ mod tests {
         assert_eq!(expiry_finding("r", (0, 400 * DAY), 0).severity, Severity::Ok);
         assert_eq!(expiry_finding("r", (-300 * DAY, 29 * DAY), 0).message, "r expires in 29 days");
         assert_eq!(expiry_finding("r", (-10 * DAY, 29 * DAY), 0).severity, Severity::Ok, "its lifetime is short");
+        assert_eq!(expiry_finding("r", (0, 3 * DAY), 2 * DAY + 3600).message, "r is valid for another 23 h");
+        assert_eq!(expiry_finding("r", (0, 3 * DAY), 2 * DAY + 7 * 3600).message, "r expires in 17 h");
         assert_eq!(expiry_finding("r", (-DAY, 0), 2 * DAY).severity, Severity::Error);
         let broken = &expiry_findings("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", 0)[0];
         assert!(broken.severity == Severity::Error && broken.remedy.is_some(), "{broken:?}");

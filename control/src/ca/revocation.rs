@@ -38,6 +38,7 @@ pub struct RevocationSync {
     /// The certificates of the signer, each with the time at which it was seen to sign.
     signing: Vec<(CertificateDer<'static>, Instant)>,
     problems: Vec<String>,
+    published_problems: watch::Sender<Vec<String>>,
     status: watch::Sender<Value>,
 }
 
@@ -49,7 +50,16 @@ impl RevocationSync {
     pub fn open(ca: Ca, identity: Identity, dir: PathBuf) -> Result<Self, CaError> {
         let in_force = Revocations::load(&dir)?;
         let status = watch::Sender::new(status(&in_force, &[]));
-        Ok(Self { ca, identity, dir, in_force, signing: vec![], problems: vec![], status })
+        Ok(Self {
+            ca,
+            identity,
+            dir,
+            in_force,
+            signing: vec![],
+            problems: vec![],
+            published_problems: watch::Sender::default(),
+            status,
+        })
     }
 
     /// Returns the lists in force, DER in base64.
@@ -62,6 +72,11 @@ impl RevocationSync {
     #[must_use]
     pub fn problems(&self) -> &[String] {
         &self.problems
+    }
+
+    /// Returns a receiver of [`RevocationSync::problems`].
+    pub(crate) fn watch_problems(&self) -> watch::Receiver<Vec<String>> {
+        self.published_problems.subscribe()
     }
 
     /// Returns the route `/api/revocations` of the admin port.
@@ -93,7 +108,12 @@ impl RevocationSync {
     /// The reason why the source or the shared Secret cannot be reached.
     pub async fn sync(&mut self, options: &Options, now: Instant) -> Result<(), String> {
         let Some(source) = &options.source else { return Ok(()) };
-        let (files, uid) = source.read_all().await?.map(|content| (content.entries, content.uid)).unwrap_or_default();
+        let content = source.read_all().await.inspect_err(|reason| {
+            if source.is_directory() {
+                self.report(vec![format!("no list is read: {reason}")], (source, ""), options);
+            }
+        })?;
+        let (files, uid) = content.map(|content| (content.entries, content.uid)).unwrap_or_default();
         self.note_signer(now);
         let known = self.known_authorities(&files);
         // After a rotation to another root, nobody has to provide the lists of the retired one.
@@ -186,6 +206,7 @@ impl RevocationSync {
             }
         }
         self.status.send_replace(status(&self.in_force, &problems));
+        self.published_problems.send_replace(problems.clone());
         self.problems = problems;
     }
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use isthmus_ca::{Ca, rotation::Step};
 use isthmus_dashboard::{
     api::{Leaves, OtherCertificate, Root, RootRole, Rotation, TrustDomain},
-    summary::Trust,
+    summary::{AuthorityFaults, Trust},
 };
 use isthmus_runtime::{
     admin::Certificates,
@@ -14,6 +14,7 @@ use isthmus_runtime::{
     wall_clock::{millis, to_unix_ms},
 };
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::{
     api::CaStatus,
@@ -28,6 +29,7 @@ pub struct Authority {
     pub(super) ca: Ca,
     pub(super) trust: TrustHandle,
     plugin: Option<Arc<Mutex<CaStatus>>>,
+    revocation_problems: Option<watch::Receiver<Vec<String>>>,
     certificates: Certificates,
     leaf_ttl: Duration,
     announce_duration: Duration,
@@ -47,10 +49,23 @@ impl Authority {
             ca,
             trust,
             plugin,
+            revocation_problems: None,
             certificates,
             leaf_ttl: config.leaf_ttl(),
             announce_duration: config.announce_duration(),
         }
+    }
+
+    /// Adds the problems of the revocation lists.
+    pub(crate) fn with_revocation_problems(self, problems: watch::Receiver<Vec<String>>) -> Self {
+        Self { revocation_problems: Some(problems), ..self }
+    }
+
+    /// Returns what cannot be used in `cacerts`.
+    pub(super) fn faults(&self) -> AuthorityFaults {
+        let of_plugin = self.plugin.iter().filter_map(|status| status.lock().error.clone());
+        let of_lists = self.revocation_problems.iter().flat_map(|problems| problems.borrow().clone());
+        AuthorityFaults::new(of_plugin.chain(of_lists))
     }
 
     /// Returns the next summary. Without a window, its figures stay as in the last one.

@@ -121,6 +121,7 @@ impl Collector {
             is_news |= self.summary.config.set(self.config.describe(sources, &compiled.diagnostics, now_ms));
         }
         is_news |= self.annexes.inventory.set(self.inventory.current());
+        is_news |= self.annexes.authority_faults.set(self.authority.faults());
         let rehearsal = self.rehearsal.summary();
         is_news |= !rehearsal.is_same(&self.annexes.rehearsal) && *rehearsal != *self.annexes.rehearsal;
         self.annexes.rehearsal = rehearsal;

@@ -174,6 +174,9 @@ async fn a_revoked_workload_is_renewed_and_the_list_outlasts_a_broken_file_and_a
     fixture.write("ca-crl.pem", "cut");
     let control = fixture.cluster.start_with(fixture.config());
     until("the file is reported", || reports("entry ca-crl.pem: it is not a sequence")).await;
+    let is_problem =
+        || async { support::get(admin, "/api/v1/mesh").await.unwrap_or_default().contains("authorityRefused") };
+    until("the status names it", is_problem).await;
     let identity = fixture.enrol("ratings").await;
     let mut client = fixture.cluster.subscribe(&identity, Role::Proxy, "ratings");
     client.until("the roots", |client| client.resources.contains_key("trust")).await;

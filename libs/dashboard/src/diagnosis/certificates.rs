@@ -5,10 +5,11 @@ use super::symptom::Symptom;
 use crate::{
     api::{RootRole, TrustDomain, overview::ProblemKind},
     state::State,
+    summary::AuthorityFaults,
 };
 
-/// An authority is mentioned this long before it expires.
-const NOTICE_MS: u64 = 30 * 24 * 3_600_000;
+/// An authority is mentioned this long before it expires, at the earliest.
+const WARNING_MS: u64 = 30 * 24 * 3_600_000;
 /// A certificate is renewed while at least this percentage of its lifetime is left.
 const LEFT_AT_RENEWAL: u64 = 45;
 /// Certificates are mentioned once their cluster has been silent for this percentage of their lifetime.
@@ -21,6 +22,7 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
         let Some(received) = state.received.get(name) else { continue };
         let domain = &received.summary.trust.domain;
         symptoms.extend(authority(name.as_str(), domain, state.now_ms));
+        symptoms.extend(state.annexes(name).and_then(|annexes| refused(name.as_str(), &annexes.authority_faults)));
         if state.current(name).is_none() {
             let silent_ms = state.now_ms.saturating_sub(received.at_ms);
             symptoms.extend(not_renewed(name.as_str(), domain.leaves.lifetime_ms, silent_ms));
@@ -32,7 +34,9 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
 fn authority(cluster: &str, domain: &TrustDomain, now_ms: u64) -> Option<Symptom> {
     let signer = domain.roots.iter().find(|root| root.role == RootRole::Signing)?;
     let left_ms = signer.not_after_ms.saturating_sub(now_ms);
-    if left_ms >= NOTICE_MS {
+    // An intermediate authority may live for days only, and its issuer usually renews it when a third of that is left.
+    let quarter_ms = signer.not_after_ms.saturating_sub(signer.not_before_ms) / 4;
+    if left_ms > WARNING_MS.min(quarter_ms) {
         return None;
     }
     let remedy = if signer.source == "own" {
@@ -50,12 +54,18 @@ fn authority(cluster: &str, domain: &TrustDomain, now_ms: u64) -> Option<Symptom
     let expiring = symptom(ProblemKind::AuthorityExpiring, format!("{subject} expires in {}", span(left_ms)));
     Some(if domain.roots.iter().any(|root| root.role == RootRole::Announced) {
         expiring.remedy("its successor is announced, and signs once the other clusters trust it").notice()
-    } else if left_ms > signer.not_after_ms.saturating_sub(signer.not_before_ms) / 3 {
-        // An intermediate authority may live for weeks only, and is usually renewed after two thirds of that.
-        expiring.notice()
     } else {
         expiring
     })
+}
+
+fn refused(cluster: &str, faults: &AuthorityFaults) -> Option<Symptom> {
+    if faults.reasons.is_empty() {
+        return None;
+    }
+    let text = format!("in {cluster}, {}", faults.reasons.join("; also, "));
+    let remedy = "correct cacerts; until then the last valid authority signs, and what was revoked stays revoked";
+    Some(Symptom::new(ProblemKind::AuthorityRefused, text).cluster(cluster).remedy(remedy).after_ms(0))
 }
 
 fn not_renewed(cluster: &str, lifetime_ms: u64, silent_ms: u64) -> Option<Symptom> {

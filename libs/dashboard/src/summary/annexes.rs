@@ -4,6 +4,7 @@ use isthmus_mesh::public_host::PublicHosts;
 use prost::Message;
 
 use super::{
+    authority_faults::AuthorityFaults,
     inventory::Inventory,
     part::{Content, InvalidSummary, Part},
     rehearsal::Rehearsal,
@@ -22,6 +23,8 @@ pub struct Annexes {
     pub rehearsal: Part<Rehearsal>,
     /// The hosts of its ingresses.
     pub public_hosts: Part<PublicHosts>,
+    /// What it cannot use in `cacerts`.
+    pub authority_faults: Part<AuthorityFaults>,
 }
 
 /// It continues the envelope of the summary.
@@ -33,15 +36,18 @@ struct Envelope {
     rehearsal: Vec<u8>,
     #[prost(bytes, tag = "5")]
     public_hosts: Vec<u8>,
+    #[prost(bytes, tag = "6")]
+    authority_faults: Vec<u8>,
 }
 
 impl Annexes {
     /// Encodes them in the room that the summary leaves. Receivers treat what is cut off as not known.
     pub(super) fn encode(&self, mut room: usize) -> Vec<u8> {
+        let authority_faults = fit(&self.authority_faults, &mut room);
         let public_hosts = fit(&self.public_hosts, &mut room);
         let rehearsal = fit(&self.rehearsal, &mut room);
         let inventory = fit(&self.inventory, &mut room);
-        Envelope { inventory, rehearsal, public_hosts }.encode_to_vec()
+        Envelope { inventory, rehearsal, public_hosts, authority_faults }.encode_to_vec()
     }
 
     /// Reads them from the next summary of the same cluster.
@@ -51,6 +57,7 @@ impl Annexes {
             inventory: self.inventory.decode_next(&envelope.inventory)?,
             rehearsal: self.rehearsal.decode_next(&envelope.rehearsal)?,
             public_hosts: self.public_hosts.decode_next(&envelope.public_hosts)?,
+            authority_faults: self.authority_faults.decode_next(&envelope.authority_faults)?,
         })
     }
 }

@@ -317,7 +317,7 @@ fn a_single_voter_is_counted_and_is_listed_only_without_a_quorum() {
 }
 
 #[test]
-fn an_authority_is_a_notice_then_a_warning_and_is_named_when_it_has_expired() {
+fn an_authority_is_a_warning_in_the_last_quarter_of_its_life_and_is_named_when_it_has_expired() {
     let mut sample = Sample::new(3, 3);
     let start_ms = sample.now_ms;
     let short_lived = |from: usize, summary: &mut Summary| {
@@ -329,7 +329,7 @@ fn an_authority_is_a_notice_then_a_warning_and_is_named_when_it_has_expired() {
         }
     };
     let early = run(&mut sample, 5, short_lived);
-    assert_eq!((early.level, kinds(&early)), (Level::Ok, vec![ProblemKind::AuthorityExpiring]));
+    assert_eq!((early.level, kinds(&early)), (Level::Ok, vec![]));
     assert_eq!(run(&mut sample, 2, short_lived).headline, "us-east-1 has a certificate authority that expires soon.");
     assert_eq!(run(&mut sample, 2, short_lived).headline, "us-east-1 has an expired certificate authority.");
 }
