@@ -36,9 +36,9 @@ class Setup:
             self.tool_guide.run(heading, greeter.cluster)
 
 
-def install_mesh(mesh: Mesh) -> None:
-    """Installs Isthmus in the clusters that lack it, and joins them."""
-    settings = [f"--set={setting}" for setting in [*SMALL, "istioCRDs.enabled=true"]]
+def install_mesh(mesh: Mesh, *values: str) -> None:
+    """Installs Isthmus in the clusters that lack it, with these further values of the chart, and joins them."""
+    settings = [f"--set={setting}" for setting in [*SMALL, "istioCRDs.enabled=true", *values]]
     for cluster in mesh.clusters:
         if has(cluster, SYSTEM, "isthmus-control"):
             image = cluster.get("-n", SYSTEM, "deployment/isthmus-control")["spec"]["template"]["spec"]["containers"][0]["image"]
