@@ -135,6 +135,23 @@ rules:
     resourceNames: [isthmus-system]
     verbs: [get]
 ---
+# The gate of an ambient pod asks whether the Service below exists, before it lets the pod start outside the mesh.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: isthmus-wait
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.5.0"
+rules:
+  - apiGroups: [""]
+    resources: [services]
+    resourceNames: [isthmus-node]
+    verbs: [get]
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
@@ -149,7 +166,21 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-node}
 subjects:
   - {kind: ServiceAccount, name: node, namespace: isthmus-system}
 ---
-# Nobody connects to it. Its name in the cluster's DNS tells agents and gates that the agent is installed.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: isthmus-wait
+  namespace: isthmus-system
+  labels:
+    app.kubernetes.io/name: isthmus
+    app.kubernetes.io/component: node
+    app.kubernetes.io/part-of: isthmus
+    app.kubernetes.io/version: "0.5.0"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-wait}
+subjects:
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts"}
+---
+# Nobody connects to it. It tells agents and gates that the agent is installed.
 apiVersion: v1
 kind: Service
 metadata:

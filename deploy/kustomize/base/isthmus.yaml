@@ -262,7 +262,7 @@ rules:
     resources: [virtualservices, destinationrules, gateways, serviceentries, workloadentries, sidecars, envoyfilters]
     verbs: [list, watch]
   - apiGroups: [extensions.istio.io]
-    resources: [trafficextensions]
+    resources: [trafficextensions, wasmplugins]
     verbs: [list, watch]
   - apiGroups: [telemetry.istio.io]
     resources: [telemetries]
@@ -299,6 +299,7 @@ rules:
       - sidecars.networking.istio.io
       - envoyfilters.networking.istio.io
       - trafficextensions.extensions.istio.io
+      - wasmplugins.extensions.istio.io
       - authorizationpolicies.security.istio.io
       - peerauthentications.security.istio.io
       - requestauthentications.security.istio.io
@@ -324,7 +325,7 @@ rules:
     resources: [virtualservices/status, destinationrules/status, gateways/status, serviceentries/status, workloadentries/status, sidecars/status, envoyfilters/status]
     verbs: [patch]
   - apiGroups: [extensions.istio.io]
-    resources: [trafficextensions/status]
+    resources: [trafficextensions/status, wasmplugins/status]
     verbs: [patch]
   - apiGroups: [telemetry.istio.io]
     resources: [telemetries/status]
@@ -672,6 +673,7 @@ spec:
             - {name: ISTHMUS_MESH, valueFrom: {configMapKeyRef: {name: isthmus, key: mesh}}}
             - {name: ISTHMUS_CLUSTER, valueFrom: {configMapKeyRef: {name: isthmus, key: cluster}}}
             - {name: ISTHMUS_IMAGE, valueFrom: {configMapKeyRef: {name: isthmus, key: image}}}
+            - {name: NODE_IPS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}
             - {name: ISTHMUS_REGION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}}
             - {name: ISTHMUS_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           securityContext:
