@@ -10,6 +10,9 @@ on:
 permissions:
   contents: read
 
+env:
+  ISTHMUS_RELEASES: /var/cache/isthmus-releases
+
 jobs:
   gate:
     runs-on: ubuntu-24.04
@@ -22,7 +25,6 @@ jobs:
     env:
       ISTHMUS_SEEDS: 1000
       ISTHMUS_ADMIN_SEEDS: 40
-      ISTHMUS_RELEASES: /var/cache/isthmus-releases
     steps:
       - uses: actions/checkout@v5
         with:
@@ -33,23 +35,9 @@ jobs:
       - uses: ./.github/actions/cache
         with:
           build: debug
-      - name: Restore the binaries of earlier releases
-        id: releases
-        uses: actions/cache/restore@v4
-        with:
-          path: ${{ env.ISTHMUS_RELEASES }}
-          key: releases-${{ hashFiles('scenarios/tests/releases/data/*/commit') }}
-          restore-keys: releases-
-      - name: Build the missing binaries of earlier releases
-        run: scenarios/tests/releases/binaries build
-      # They are saved before the tests, so that a failed test does not discard them.
-      - name: Save the binaries of earlier releases
-        if: steps.releases.outputs.cache-hit != 'true'
-        uses: actions/cache/save@v4
-        with:
-          path: ${{ env.ISTHMUS_RELEASES }}
-          key: ${{ steps.releases.outputs.cache-primary-key }}
+      - uses: ./.github/actions/releases
       - run: .ci/run
+      - run: .ci/dashboard firefox
 
   # These suites judge times or use fixed addresses, so each gets a machine.
   long:
@@ -87,6 +75,8 @@ jobs:
           - .ci/kubernetes removal
           - .ci/kubernetes istio
           - .ci/kubernetes rollouts
+          - .ci/kubernetes issuers
+          - .ci/kubernetes upgrade
           - .ci/gateway-conformance
     runs-on: ubuntu-24.04
     timeout-minutes: 300
@@ -100,12 +90,39 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      - uses: mamba-org/setup-micromamba@v2
       - uses: ./.github/actions/cache
         with:
           build: kubernetes
+      - if: endsWith(matrix.command, 'upgrade')
+        uses: ./.github/actions/releases
       - run: ${{ matrix.command }}
+
+  kernels:
+    name: .ci/kernels ${{ matrix.platform }}
+    strategy:
+      fail-fast: false
+      matrix:
+        platform: ["5.10", "6.1", "6.12", node, arm64]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container:
+      image: rust:1.95-bookworm
+      # The disks of the guests are made in a chroot with mounts of its own.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/cache
+        with:
+          build: ${{ matrix.platform == 'arm64' && 'arm64' || 'release' }}
+      - run: .ci/kernels ${{ matrix.platform }}
 
   # A new advisory fails without any change of ours, so it is no part of .ci/run.
   advisories:
