@@ -15,6 +15,7 @@ from stories.removal import ambient_pods, on_node
 
 CONFIGURATIONS = "/etc/cni/net.d"
 SERVICE = f"isthmus-node.{SYSTEM}.svc"
+DENIAL = f"template ANY ANY {{\n match ^{SERVICE}\n rcode NXDOMAIN\n fallthrough\n}}\n"
 # The gate reports every ten seconds. This many reports outlast the minute after which it would open.
 REPORTS = 8
 
@@ -69,7 +70,7 @@ def denied_by_dns(own: AmbientNamespace) -> Iterator[None]:
         own.cluster.kubectl("-n", "kube-system", "patch", "configmap/coredns", "-p", json.dumps({"data": {"Corefile": corefile}}))
 
     original = own.cluster.get("-n", "kube-system", "configmap/coredns")["data"]["Corefile"]
-    write(original.replace("errors\n", f"errors\n    rewrite name prefix {SERVICE} absent.{SYSTEM}.svc\n"))
+    write(original.replace("errors\n", f"errors\n{DENIAL}"))
     try:
         yield
     finally:
