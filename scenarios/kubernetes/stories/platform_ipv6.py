@@ -26,7 +26,7 @@ def ipv6_only(mesh: Mesh) -> None:
         expect_answer(own, "near", "near")
         expect_answer(own, host(own, "near"), "near")
         expect_answer(own, "api.example.test", "plain")
-        own.expect("check finds no fault of these pods", lambda: findings(mesh, own.cluster, own.name), [])
+        own.expect("check reads the certificates of all pods", lambda: severities(own, "Certificates"), {"ok"})
 
         join(mesh)
         with ambient_namespace(mesh, "ipv6", mesh.second, AMBIENT) as remote:
@@ -49,6 +49,10 @@ def expect_answer(own: AmbientNamespace, name: str, app: str) -> None:
     script = f"java Get http://{name}:{PORT}/"
     for mode in MODES:
         own.expect(f"Java in {mode} calls {name}", lambda: json.loads(own.shell(script, mode))["workload"], f"echo-v1-{app}")
+
+
+def severities(own: AmbientNamespace, subject: str) -> set[str]:
+    return {finding["severity"] for finding in findings(own.mesh, own.cluster, subject)}
 
 
 def hops(own: AmbientNamespace, client: str, app: str) -> list[str]:

@@ -2,9 +2,10 @@
 
 import json
 import re
+import subprocess
 import time
 
-from kube import Failed, Json, eventually
+from kube import ROOT, Failed, Json, eventually
 from mesh import Mesh
 
 from stories.platform_setup import REGISTRY, add_pull_secret, install, installed_image, on_node
@@ -81,7 +82,11 @@ def first_call_after_slow_pull(own: Namespace) -> None:
 
 
 def live_check(own: Namespace) -> None:
-    findings = own.mesh.isthmus.rows(own.cluster, "check", "--live", "--namespace", own.name)
+    command = [*own.mesh.isthmus.command(own.cluster), "check", "--live", "--namespace", own.name, "-o", "json"]
+    ran = subprocess.run(command, capture_output=True, text=True, timeout=420, cwd=ROOT)
+    findings = json.loads(ran.stdout or "[]")
+    if ran.returncode:
+        raise Failed(f"{ran.stderr}{[finding for finding in findings if finding['severity'] == 'error']}")
     tests = [finding for finding in findings if finding["what"].startswith("Test pod")]
     wanted = "mutual TLS over IPv4 and IPv6" if "dual-stack" in own.cluster.variants else "mutual TLS"
     has_modes = all(any(mode in test["what"] and wanted in test["why"] for test in tests) for mode in ["sidecar", "ambient"])
