@@ -75,7 +75,7 @@ impl Member {
     fn reload_keys(&self) -> Result<(), Refusal> {
         let loaded = KeyRing::load(&self.config.federation_key).map_err(|error| {
             let error = format!("a federation key of {} cannot be read: {}", self.cluster(), errors::chain(&error));
-            Refusal::new(error, "the member keeps the keys that it has; restore the file before it restarts")
+            Refusal::new(error, "until then, the member signs with the keys that it has read before")
         })?;
         if let Some(keys) = loaded {
             *self.keys.lock() = keys;
