@@ -182,7 +182,10 @@ impl Contents {
         }
         let Some(document) = self.document_at(&file, line) else {
             let code = Code::of_finding(kind, "", &field);
-            return Some(Message::of_error(ObjectError { file, line, field, reason }, code, String::new()));
+            let message = Message::of_error(ObjectError { file, line, field, reason }, code, String::new());
+            // The waypoint that a pod names may be in other files.
+            let level = if finding.is_advice { Level::Warning } else { message.level };
+            return Some(Message { level, is_advice: finding.is_advice, ..message });
         };
         let code = Code::of_finding(kind, &document.kind, &field);
         let message = message(&file, document, (self.level(finding, document), code), (field, reason))?;

@@ -125,3 +125,9 @@ fn a_label_of_a_pod_that_binds_nothing_is_reported_until_it_is_corrected() {
         assert!(expected.is_none_or(|text| findings[0].reason.contains(text)), "{findings:?}");
     }
 }
+
+#[test]
+fn a_pod_whose_waypoint_is_in_no_file_gets_a_warning() {
+    let pod = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: a, {USE}}}, spec: {{containers: [{{}}]}}}}");
+    assert_eq!(heads(&analyzed(&[&pod])), ["Namespace/bookinfo:1: warning [GatewayNotFound IST0101]"]);
+}
