@@ -27,6 +27,15 @@ pub fn has_ended(pod: &Value) -> bool {
     ["Succeeded", "Failed"].contains(&text_at(pod, "/status/phase"))
 }
 
+/// Returns true if a pod runs and is not about to end. The phase alone stays `Running` until the kubelet has stopped the
+/// pod's sidecar and removed its network.
+pub fn is_active(pod: &Value) -> bool {
+    let containers = list_at(pod, "/status/containerStatuses");
+    let is_terminated = |container: &Value| container.pointer("/state/terminated").is_some();
+    let has_finished = !containers.is_empty() && containers.iter().all(is_terminated);
+    text_at(pod, "/status/phase") == "Running" && !is_deleted(pod) && !has_finished
+}
+
 /// Returns a pod's sidecar, if it has one.
 pub fn sidecar(pod: &Value) -> Option<&Value> {
     let name = proxy_container(pod);

@@ -25,7 +25,7 @@ use isthmus_access::{
     },
     json::{full_name, list_at, text_at},
     node_agents::{Gate, gate, has_gate},
-    pods::{has_ended, is_deleted, node_of},
+    pods::{has_ended, is_active, is_deleted, node_of},
 };
 use isthmus_inject::Values;
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
@@ -92,9 +92,7 @@ impl<'a> Ambient<'a> {
     /// Returns the pods whose containers have started, so that they should be enrolled by now. A pod that waits at its gate
     /// is left to the check of the node agents, which knows how long it has waited.
     pub fn running_pods(&self) -> impl Iterator<Item = &'a Value> {
-        let is_running = |pod: &&Value| {
-            text_at(pod, "/status/phase") == "Running" && !matches!(gate(pod), Some(Gate::Waiting { .. }))
-        };
+        let is_running = |pod: &&Value| is_active(pod) && !matches!(gate(pod), Some(Gate::Waiting { .. }));
         self.pods.iter().copied().filter(is_running)
     }
 

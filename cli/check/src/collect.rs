@@ -13,7 +13,7 @@ use isthmus_access::{
     injection::injection_values,
     json::text_at,
     node_agents::is_agent,
-    pods::{is_deleted, sidecar_image},
+    pods::{is_active, is_deleted, sidecar_image},
     target::MeshTarget,
 };
 use isthmus_args::{ControlSelector, MemberSelector};
@@ -381,7 +381,7 @@ async fn collect_certificates(
     pods: &[Value],
     node_agents: &BTreeMap<String, Report>,
 ) -> Certificates {
-    let is_running = |pod: &&Value| text_at(pod, "/status/phase") == "Running";
+    let is_running = |pod: &&Value| is_active(pod);
     let has_sidecar = |pod: &&Value| sidecar_image(pod).is_some();
     let injected: Vec<_> = pods.iter().filter(is_running).filter(has_sidecar).collect();
     let of_agent = |report: &Report| PodCertificates {

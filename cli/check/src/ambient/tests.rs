@@ -216,3 +216,12 @@ fn requests_and_findings_are_bounded_and_a_node_with_a_missing_pod_is_asked_firs
     let found = cluster.findings();
     assert!(found.len() == 11 && found[10].message.ends_with("and 280 more"), "{found:?}");
 }
+
+#[test]
+fn a_job_that_has_just_finished_need_not_be_enrolled() {
+    let mut cluster = Cluster::new();
+    let has_problem = |cluster: &Cluster| cluster.findings().iter().any(|finding| finding.severity != Severity::Ok);
+    assert!(has_problem(&cluster));
+    cluster.pods[0]["status"]["containerStatuses"] = json!([{ "state": { "terminated": { "exitCode": 0 } } }]);
+    assert!(!has_problem(&cluster));
+}
