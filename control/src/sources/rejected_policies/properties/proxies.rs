@@ -89,8 +89,14 @@ pub(super) fn passes(compiled: &Compiled, call: Call) -> Option<&'static str> {
         Call::UnknownHost => !scope.registry_only,
         Call::HiddenService => !scope.registry_only || scope.imports_service(&service.name, PORT),
         Call::UnverifiedServer => {
-            let of_gateways = service.subsets.values().find_map(|subset| subset.policy.as_deref());
-            of_gateways.unwrap_or(&service.policy).tls.as_ref().is_none_or(|tls| tls.mode != ClientTlsMode::Simple)
+            // The settings of TLS travel beside the service.
+            let routing = compiled.resources.values().find_map(|resource| match &**resource {
+                Resource::CallerRouting(routing) => routing.complete.as_deref(),
+                _ => None,
+            });
+            let Some(routing) = routing else { return Some("every proxy") };
+            let of_gateways = routing.subsets.values().find_map(|subset| subset.policy.as_deref());
+            of_gateways.unwrap_or(&routing.policy).tls.as_ref().is_none_or(|tls| tls.mode != ClientTlsMode::Simple)
         }
         Call::Import => {
             compiled.contents.values().any(|one| matches!(&**one, Content::ImportRules(rules) if !rules.strict))

@@ -8,6 +8,7 @@ use super::{
     fields::{Hostname, at_most, failed},
     reference::Reference,
 };
+use crate::resource::spelling::resembles;
 
 /// `spec` of a BackendTLSPolicy.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -35,6 +36,15 @@ pub struct TargetRef {
     pub name: String,
     /// The name of a port; `None`: all ports.
     pub section_name: Option<String>,
+}
+
+impl TargetRef {
+    /// Such a target would pass for the kind of another product, and its Service would be called without TLS.
+    fn is_mistyped_service(&self) -> bool {
+        let is_exact = self.group.is_empty() && self.kind == "Service";
+        let is_of_another_product = self.group.contains('.');
+        !is_exact && !is_of_another_product && resembles(&self.kind, "Service")
+    }
 }
 
 /// The validation of a backend's certificate.
@@ -87,6 +97,11 @@ impl PolicySpec {
             ),
             (hostname.as_str().starts_with('*'), "hostname", "a server name has no wildcard; write the whole name"),
         ];
-        failed("spec.validation", &checks)
+        let mut errors = failed("spec.validation", &checks);
+        if let Some(position) = self.target_refs.iter().position(TargetRef::is_mistyped_service) {
+            let remedy = "for a Service, write `group: ''` and `kind: Service`";
+            errors.push((format!("spec.targetRefs[{position}]"), remedy.into()));
+        }
+        errors
     }
 }
