@@ -79,16 +79,23 @@ pub(super) struct GuardingFilter {
 }
 
 impl GuardingFilter {
+    const RESPONSE: &str = "response";
+
     pub(super) fn new(filter: &Filter) -> Option<Self> {
         let (sort, content) = match &filter.action {
             // The address of an authorizer is regional, and JWT rules are compared by themselves.
             Action::Authorize(_) => ("authorizer", String::new()),
             Action::Authenticate(own) => ("token", json(&own.rules)),
-            Action::Respond(response) if response.status >= 400 => ("response", json(&filter.conditions)),
+            Action::Respond(response) if response.status >= 400 => (Self::RESPONSE, json(&filter.conditions)),
             action if action.sources().any(is_guard) => ("script", action.sources().collect()),
             _ => return None,
         };
         Some(Self { object: object_of(&filter.origin), sort: Digest::of(sort), content: Digest::of_secret(content) })
+    }
+
+    /// Returns true if it denies requests in the place of an object that cannot run.
+    pub(super) fn denies_for(&self, object: &str) -> bool {
+        self.object == object && self.sort == Digest::of(Self::RESPONSE)
     }
 }
 

@@ -197,7 +197,7 @@ impl Comparison<'_> {
         unmatched.retain(|filter| !take(&|one| one.sort == filter.sort && one.content == filter.content));
         for GuardingFilter { object, sort, .. } in unmatched {
             // A guard of the same sort may be the next version of this guard.
-            if take(&|one| one.sort == *sort) {
+            if take(&|one| one.denies_for(object)) || take(&|one| one.sort == *sort) {
                 self.add(
                     Severity::Notice,
                     Kind::Filter,
