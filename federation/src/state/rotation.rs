@@ -55,6 +55,10 @@ impl State {
         }
         if let Some(statements) = self.statements.get_mut(cluster) {
             statements.retain_accepted(&record);
+            // A member that gets this state as a snapshot has no entry for a cluster without statements.
+            if statements.all().next().is_none() {
+                self.statements.remove(cluster);
+            }
         }
         self.key_changes.entry(cluster.clone()).or_default().push(self.membership_history.len());
         Ok(self.insert_member(record))
