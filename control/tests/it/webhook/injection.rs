@@ -204,7 +204,9 @@ async fn an_ambient_pod_gets_only_the_gate_and_a_pod_that_cannot_be_ambient_a_wa
     let gated = apply_patch(&pod(), &server.review("/inject", pod_creation("mall", &pod())).await);
     let mut expected = pod();
     expected["spec"]["initContainers"] = json!([gated["spec"]["initContainers"][0]]);
+    expected["spec"]["volumes"] = json!([gated["spec"]["volumes"][0]]);
     assert_eq!(gated, expected);
+    assert_eq!(gated["spec"]["volumes"][0]["name"], "isthmus-wait");
     assert_eq!(gated["spec"]["initContainers"][0]["args"], json!(["wait", "--ambient"]));
     assert_eq!(server.review("/inject", pod_creation("mall", &gated)).await, json!({ "uid": "8f3a", "allowed": true }));
     assert_eq!(apply_patch(&gated, &server.review("/inject", pod_creation("plain", &gated)).await), pod());
