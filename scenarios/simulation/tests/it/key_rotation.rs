@@ -32,8 +32,8 @@ impl Mesh {
         self.finish(task)?.map(drop)
     }
 
-    /// Records the new key once the rotation is done.
-    fn check_rotated(&mut self, at: usize) -> Result<(), String> {
+    /// Returns the key in a cluster's file, once its rotation is done.
+    fn rotated_key(&mut self, at: usize) -> Result<Vec<u8>, String> {
         let control = self.clusters[at].start_control();
         let rotation = control.key_rotation.clone();
         let task = control.process.spawn(async move { rotation.progress().await });
@@ -41,7 +41,12 @@ impl Mesh {
         if progress.phase != "done" {
             return Err(format!("{progress:?}"));
         }
-        let key = federation_key::load_or_create(&self.clusters[at].key_file).unwrap().public();
+        Ok(federation_key::load_or_create(&self.clusters[at].key_file).unwrap().public())
+    }
+
+    /// Records the new key once the rotation is done.
+    fn check_rotated(&mut self, at: usize) -> Result<(), String> {
+        let key = self.rotated_key(at)?;
         assert_ne!(self.clusters[at].key, key);
         self.clusters[at].key = key;
         Ok(())
@@ -95,8 +100,13 @@ fn a_member_that_loses_its_disk_before_control_knows_of_the_switch_joins_again()
     mesh.run_to_key_version(2);
     mesh.clusters[1].kill();
     std::fs::write(&mesh.clusters[1].key_file, old_key).unwrap();
+    // The next step checks the membership, in which the switch has taken place.
+    let new_key = mesh.clusters[0].open_member().unwrap().store.federation_key(&mesh.clusters[1].name).unwrap();
+    assert_ne!(mesh.clusters[1].key, new_key);
+    mesh.clusters[1].key = new_key.clone();
     mesh.take(Step::LoseBothDisks, 1).unwrap();
-    mesh.insist(|mesh| mesh.check_rotated(1)).unwrap();
+    mesh.insist(|mesh| mesh.rotated_key(1).map(drop)).unwrap();
+    assert_eq!(mesh.rotated_key(1), Ok(new_key));
     mesh.settle().unwrap();
 }
 
