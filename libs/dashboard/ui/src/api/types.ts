@@ -86,6 +86,8 @@ export type ProblemKind =
   | "residencyBroken"
   | "unprotected"
   | "policyRejected"
+  | "authorityRefused"
+  | "guardFailing"
   | "publicCertificateInvalid"
   | "programFailing"
   | "hanging"
