@@ -3,7 +3,7 @@
 import { chromium } from "@playwright/test";
 import { readFileSync } from "node:fs";
 import type { Api } from "../src/api/types";
-import { DESKTOP, launchOptions, pages } from "../tests/support/browser";
+import { DESKTOP, chromiumOptions, pages } from "../tests/support/browser";
 import { bundle } from "./bundle";
 import { serve } from "./server";
 
@@ -28,7 +28,7 @@ const { server, url } = await serve(
     else response.end(file(more ? "service" : route));
   },
 );
-const browser = await chromium.launch(launchOptions);
+const browser = await chromium.launch(chromiumOptions());
 
 async function measure(address: string, selector: string): Promise<number> {
   const page = await browser.newPage({ viewport: DESKTOP });

@@ -1,7 +1,7 @@
 // Makes the pictures of README and docs/observability/dashboard.md from a real mesh under load, in which a cluster is killed.
 import { chromium } from "@playwright/test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { launchOptions, loaded, overrideAssets } from "../tests/support/browser";
+import { chromiumOptions, loaded, overrideAssets } from "../tests/support/browser";
 import { LocalMesh } from "../tests/support/mesh";
 
 const FIRST_NUMBER = 204;
@@ -10,7 +10,7 @@ const [HEALTHY_MS, FAILED_MS] = [120_000, 50_000];
 /** A finding appears within this time. */
 const FINDINGS_MS = 30_000;
 
-const browser = await chromium.launch(launchOptions);
+const browser = await chromium.launch(chromiumOptions());
 const mesh = new LocalMesh(FIRST_NUMBER);
 
 async function shoot(name: string, address: string, selector: string, colorScheme: "light" | "dark", height: number) {

@@ -1,7 +1,13 @@
 // Every page with the data of a real mesh, in both themes and at both widths.
-import { expect } from "@playwright/test";
+import { expect, type Page } from "@playwright/test";
 import { DESKTOP, loaded, pages, PHONE } from "./support/browser";
 import { expectAccessible, test } from "./support/fixtures";
+
+/** Uses the page's own switch, because Firefox cannot be told to emulate the theme of a system. */
+async function nextTheme(page: Page, colorScheme: string): Promise<void> {
+  await page.keyboard.press("t");
+  await expect(page.locator("html")).toHaveCSS("color-scheme", colorScheme);
+}
 
 test("every page passes axe in both themes and on a phone, and loads nothing from elsewhere", async ({
   page,
@@ -17,15 +23,14 @@ test("every page passes axe in both themes and on a phone, and loads nothing fro
     await loaded(page, selector);
     // Paused, the page does not change while axe measures it.
     await page.keyboard.press("p");
-    for (const [colorScheme, size] of [
-      ["light", PHONE],
-      ["light", DESKTOP],
-      ["dark", DESKTOP],
-    ] as const) {
-      await page.emulateMedia({ colorScheme });
+    await nextTheme(page, "light");
+    for (const size of [PHONE, DESKTOP]) {
       await page.setViewportSize(size);
       await expectAccessible(page);
     }
+    await nextTheme(page, "dark");
+    await expectAccessible(page);
+    await nextTheme(page, "light dark");
     await page.keyboard.press("p");
   }
   expect([...origins]).toEqual([mesh.dashboard()]);

@@ -1,18 +1,18 @@
-// The Chromium of this machine, and the pages that tests and scripts visit with it.
+// The browsers of this machine, and the pages that tests and scripts visit with them.
 import type { LaunchOptions, Page } from "@playwright/test";
 import { existsSync } from "node:fs";
 
-function findChromium(): string {
-  const candidates = (process.env.PATH ?? "")
-    .split(":")
-    .flatMap((directory) => ["chromium", "chromium-browser", "google-chrome"].map((name) => `${directory}/${name}`));
-  const found = process.env.CHROMIUM ?? candidates.find((file) => existsSync(file));
-  if (!found) throw new Error("Chromium is not in PATH. Install it, or set CHROMIUM to its file.");
+/** Returns the file that the environment variable names, or else the first of the commands that is in PATH. */
+function findBrowser(variable: string, commands: string[]): string {
+  const directories = (process.env.PATH ?? "").split(":");
+  const candidates = directories.flatMap((directory) => commands.map((command) => `${directory}/${command}`));
+  const found = process.env[variable] ?? candidates.find((file) => existsSync(file));
+  if (!found) throw new Error(`${commands[0]} is not in PATH. Install it, or set ${variable} to its file.`);
   return found;
 }
 
-export const launchOptions: LaunchOptions = {
-  executablePath: findChromium(),
+export const chromiumOptions = (): LaunchOptions => ({
+  executablePath: findBrowser("CHROMIUM", ["chromium", "chromium-browser", "google-chrome"]),
   args: [
     "--disable-gpu",
     "--disable-quic",
@@ -20,7 +20,14 @@ export const launchOptions: LaunchOptions = {
     "--disable-component-update",
     "--disable-sync",
   ],
-};
+});
+
+export const firefoxOptions = (): LaunchOptions => ({
+  executablePath: findBrowser("FIREFOX", ["firefox", "firefox-esr"]),
+  // This channel drives the Firefox that users have, through WebDriver BiDi. The default needs a patched build.
+  // From 1.65 on, Playwright sends a command that Firefox ESR 153 does not know, so package.json stays below that.
+  channel: "moz-firefox",
+});
 
 export const PHONE = { width: 390, height: 844 };
 export const DESKTOP = { width: 1440, height: 900 };
