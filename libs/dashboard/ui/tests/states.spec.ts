@@ -7,7 +7,8 @@ import { button, column, editAnswer, expectAccessible, heading, test } from "./s
 const NO_DECLINES = { pods: [], zone: null, spilled: {} };
 
 test("a page loads in its frame, says when its data is old, and catches up", async ({ page, expectedErrors }) => {
-  expectedErrors.push(/ERR_FAILED/);
+  // Chromium and Firefox each report the aborted stream in their own words.
+  expectedErrors.push(/ERR_FAILED/, /establish a connection to the server at \S+\/stream/);
   await page.clock.install();
   await page.route("**/api/v1/stream?*", (route) => route.abort());
   await page.route("**/api/v1/trust", () => undefined);
