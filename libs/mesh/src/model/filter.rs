@@ -3,6 +3,7 @@
 
 mod access_log;
 mod authentication;
+mod checked;
 mod compressor;
 mod connection;
 mod decompressor;
@@ -169,6 +170,7 @@ pub struct Condition {
     /// What is compared.
     pub property: Property,
     /// The request has the property, and one of these matches it.
+    #[serde(deserialize_with = "checked::list")]
     pub any_of: Vec<StringMatch>,
     /// If true, the opposite.
     pub is_negated: bool,
@@ -234,6 +236,7 @@ pub enum Action {
     /// Changes the settings of connections. Only the conditions on [`Property::TargetPort`] count.
     Connection {
         /// The server name that the client must have asked for, perhaps with a wildcard.
+        #[serde(default, deserialize_with = "checked::optional")]
         server_name: Option<StringMatch>,
         /// The settings.
         settings: ConnectionSettings,
@@ -241,6 +244,7 @@ pub enum Action {
     /// Sets options of the connections that it selects as [`Self::Connection`] does. Since wire version 3.
     Protocol {
         /// The server name that the client must have asked for.
+        #[serde(default, deserialize_with = "checked::optional")]
         server_name: Option<StringMatch>,
         /// The options.
         options: Box<ProtocolOptions>,
@@ -248,6 +252,7 @@ pub enum Action {
     /// Logs what passes on the connections that it selects as [`Self::Connection`] does. Since wire version 3.
     AccessLog {
         /// The server name that the client must have asked for.
+        #[serde(default, deserialize_with = "checked::optional")]
         server_name: Option<StringMatch>,
         /// The log.
         log: Box<AccessLog>,

@@ -48,6 +48,7 @@ pub enum JwtRequirement {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RequirementRule {
     /// The path, without the query.
+    #[serde(deserialize_with = "super::checked::one")]
     pub path: StringMatch,
     /// The conditions on headers and query parameters.
     pub conditions: Vec<Condition>,

@@ -43,7 +43,7 @@ pub enum ValueMatch {
     /// A number from the first one to below the second one.
     Range(Number, Number),
     /// A string.
-    Text(StringMatch),
+    Text(#[serde(deserialize_with = "super::checked::one")] StringMatch),
     /// A list with such an item.
     Item(Box<Self>),
     /// One of these.
