@@ -217,7 +217,7 @@ fn read_entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Entries, A::Error> {
             let mut entries = Entries::default();
             while let Some((key, value)) = map.next_entry::<String, Value>()? {
-                match read_entry(&key, &value).or_else(|| denial(&key)) {
+                match read_entry(&key, &value).or_else(|| denial(&key, &value)) {
                     Some(entry) => drop(entries.insert(entry)),
                     None => {
                         tracing::info!(key, "a stored resource cannot be read by this build; requesting it again");
@@ -242,8 +242,9 @@ fn read_entry(key: &str, value: &Value) -> Option<Entry> {
 }
 
 /// Returns what stands for a restriction that cannot be read, until control has sent it again.
-fn denial(key: &str) -> Option<Entry> {
-    Some(Entry { version: 0, body: Body::encode(&stand_in::denial(key)?)? })
+fn denial(key: &str, value: &Value) -> Option<Entry> {
+    let json = value.get("resource").map(Value::to_string).unwrap_or_default();
+    Some(Entry { version: 0, body: Body::encode(&stand_in::denial(key, json.as_bytes())?)? })
 }
 
 #[cfg(test)]

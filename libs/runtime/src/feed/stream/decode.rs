@@ -33,8 +33,11 @@ pub(super) fn decode(response: FeedResponse, known: &Entries) -> Message {
         match parsed {
             Ok(upsert) => upserts.push(upsert),
             Err(reason) => {
-                let denial = stand_in::denial(&resource.key).filter(|_| known.get(&resource.key).is_none());
-                upserts.extend(denial.and_then(unversioned));
+                // Beyond the limit, stand-ins for services would take the room that their resources were refused.
+                let has_room = upserts.len() < capacity || !stand_in::is_of_service(&resource.key);
+                if has_room && known.get(&resource.key).is_none() {
+                    upserts.extend(stand_in::denial(&resource.key, &resource.body).and_then(unversioned));
+                }
                 refusals.push((resource.key, reason));
             }
         }
@@ -92,6 +95,8 @@ fn unversioned(resource: Resource) -> Option<Upsert> {
 
 #[cfg(test)]
 mod tests {
+    use isthmus_mesh::model::security::Security;
+
     use super::{super::super::cache::Entry, *};
 
     #[test]
@@ -101,7 +106,10 @@ mod tests {
         let response = FeedResponse { upserts, ..FeedResponse::default() };
         let mut known = Entries::default();
         let first = decode(response.clone(), &known);
-        assert_eq!(first.upserts[0].resource, stand_in::denial("security/shop").unwrap());
+        assert_eq!(
+            first.upserts[0].resource,
+            Resource::Security(Security::unreadable("security/shop").unwrap().into())
+        );
         known.insert(Entry { version: 1, body: Body::new("security/shop", b"{}") });
         let later = decode(response, &known);
         assert_eq!((first.refusals.len(), later.refusals.len(), later.upserts.len()), (1, 1, 0));
