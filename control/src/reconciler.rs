@@ -43,6 +43,7 @@ use std::{
 };
 
 use isthmus_config::compile::{self, AddressIndexes};
+use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_kubernetes::Topology;
 use isthmus_mesh::{name::ClusterName, statement::Heartbeat};
 use isthmus_runtime::{disk, drain::Drain, readiness::Condition};
@@ -147,6 +148,8 @@ pub struct Reconciler {
     address_indexes: AddressIndexes,
     /// True if the indexes are on disk, or could not be written.
     address_indexes_saved: bool,
+    /// What is wrong with the mesh's block in the cluster's DNS.
+    pub(crate) dns_problem: Option<ReportedProblem>,
     publisher_status: PublisherStatus,
     federation_status: FederationStatus,
     /// True while the federation member sends this replica the statements of other clusters.
@@ -217,6 +220,7 @@ impl Reconciler {
             compiled: Arc::default(),
             address_indexes,
             address_indexes_saved: true,
+            dns_problem: None,
             publisher_status: PublisherStatus::default(),
             federation_status: FederationStatus::default(),
             is_watching: false,

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use isthmus_access::json::{full_name, list_at, text_at};
 use isthmus_install::rollout::SystemObjects;
 use isthmus_kubernetes::coredns::{
-    CorednsConfig, Pods, SERVICE, Stage, ZONE,
+    CorednsConfig, Pods, SERVICE, Stage, WITHDRAWN, ZONE,
     files::{Files, Refusal, Source},
 };
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
@@ -124,11 +124,7 @@ fn refused_block_finding(files: &Files<'_>, pods: &Pods, config: &CorednsConfig)
     let config_map = config.reference();
     let logs = format!("kubectl -n {} logs", config.namespace);
     if files.stage() == Some(Stage::Withdrawn) {
-        let message = format!("control took its block for {ZONE} back, because CoreDNS did not start to serve it");
-        let remedy = format!(
-            "see why in `{logs} deployment/coredns`; to try again, delete the line `# BEGIN isthmus` in {config_map}"
-        );
-        return Some(Finding::warning(SUBJECT, message).remedy(remedy));
+        return Some(Finding::warning(SUBJECT, WITHDRAWN).remedy(config.withdrawal_remedy()));
     }
     let options = files.stale_options();
     if !options.is_empty() && pods.know_stale_options() == Some(false) {

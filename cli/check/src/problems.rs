@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use isthmus_access::json::{list_at, text_at};
+use isthmus_kubernetes::coredns::WITHDRAWN;
 use isthmus_mesh::escape::is_special;
 
 use super::{finding::Finding, mesh_status::MeshStatus};
@@ -48,6 +49,8 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "publicCertificateExpiring" | "publicCertificateInvalid" => (PUBLIC_CERTIFICATES, false),
             // The checks of the mesh name these with more detail.
             "noPath" | "noQuorum" => continue,
+            // The check of the cluster's DNS says the same.
+            "degraded" if is_local && text_at(problem, "/text").ends_with(WITHDRAWN) => continue,
             _ if !service.is_empty() => ("Services", false),
             _ => ("Mesh", false),
         };

@@ -217,7 +217,7 @@ impl Reconciler {
             peers: self.observed.peers.clone(),
             former_addresses: self.known_addresses.former(&self.settings.advertised_gateways),
             open_connections: self.observed.open_connections.clone(),
-            problems: self.failover.single_active.problems(),
+            problems: self.failover.single_active.problems().into_iter().chain(self.dns_problem.clone()).collect(),
             // The collector knows the state of the disk and of the member.
             ..Status::default()
         }

@@ -5,6 +5,7 @@
 //! nothing is published until every kind has been listed once.
 
 mod ambient;
+mod dns_block;
 mod documents;
 mod statuses;
 
@@ -213,6 +214,9 @@ impl Source {
             drain.clone(),
         ));
         if let Some(coredns) = self.api_server.coredns.clone() {
+            let cluster = self.cluster.clone();
+            let reconciler = self.reconciler.clone();
+            tasks.spawn(dns_block::report(client.clone(), coredns.clone(), cluster, reconciler, drain.clone()));
             let namespace = self.api_server.namespace.clone();
             let leader_status = leader_status_receiver.clone();
             tasks.spawn(kubernetes::coredns::run(client.clone(), coredns, namespace, leader_status, drain.clone()));

@@ -10,11 +10,13 @@
 //! | `block` | pure: writes the mesh's block into a text, and removes it |
 //! | [`files`] | pure: what the files of CoreDNS say about the zone, and which of them have to change |
 //! | `pods` | pure: the version of CoreDNS, and whether it starts |
+//! | [`query`] | asks a DNS server for the zone |
 //! | `trial` | whether a new block starts to work, or is taken back |
 
 mod block;
 pub mod files;
 mod pods;
+pub mod query;
 mod syntax;
 mod trial;
 
@@ -49,6 +51,9 @@ use crate::{
 pub const ZONE: &str = "clusterset.local";
 /// The Service in front of control's DNS server, in the mesh's namespace.
 pub const SERVICE: &str = "isthmus-dns";
+/// What users are told about [`Stage::Withdrawn`].
+pub const WITHDRAWN: &str =
+    "control took its block for clusterset.local back, because CoreDNS did not start to serve it";
 /// The ConfigMap with the Corefile in most clusters, and the one that the Corefile of AKS and k3s imports.
 const USUAL_CONFIG_MAPS: [&str; 2] = ["coredns", "coredns-custom"];
 /// Changes by others are reverted, and a new address of the Service is followed, within this time. The kubelet takes up to
@@ -95,6 +100,17 @@ impl CorednsConfig {
     #[must_use]
     pub fn is_imported(&self) -> bool {
         self.key.ends_with(files::SERVER_SUFFIX)
+    }
+
+    /// Returns what to do about [`WITHDRAWN`].
+    #[must_use]
+    pub fn withdrawal_remedy(&self) -> String {
+        format!(
+            "see why in `kubectl -n {} logs deployment/coredns`; control tries again when CoreDNS has another image, \
+             or when you delete the line `# BEGIN isthmus` in {}",
+            self.namespace,
+            self.reference()
+        )
     }
 
     /// Reads those of [`Self::config_maps`] that exist.
@@ -164,6 +180,10 @@ async fn reconcile_once(
     let pods = Pods::new(pods.map_err(|error| error.to_string())?);
     let files = Files::new(config, &config_maps).read_by(&pods);
     let mut stage = files.stage_for(address);
+    // Nothing is written, because the comment has to keep the hash of the failed trial.
+    if stage == Stage::Withdrawn {
+        return Err(format!("{WITHDRAWN}; {}", config.withdrawal_remedy()));
+    }
     let mut plan = files.plan_at(address, stage);
     if stage == Stage::Trial && plan.changes.is_empty() && plan.refusal.is_none() {
         stage = trial.judge(trial::observe(&files, &pods, address).await, Instant::now());
@@ -180,9 +200,6 @@ async fn reconcile_once(
         };
         written.map_err(|error| error.to_string())?;
         tracing::info!(config_map = %reference, %address, ?stage, "the mesh's block for {ZONE} was changed");
-    }
-    if stage == Stage::Withdrawn {
-        return Err("it did not start to work, and was taken back; `isthmus check` says how to try again".into());
     }
     plan.refusal.map_or(Ok(()), |refusal| Err(refusal.to_string()))
 }

@@ -3,17 +3,18 @@
 
 use std::{
     fs, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
 use anyhow::{Context, Result, bail};
 use futures_util::future::join_all;
+use isthmus_kubernetes::coredns::query::{self, Answer};
 use isthmus_mesh::family;
 use isthmus_output::stdout;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::{TcpListener, TcpStream, UdpSocket, lookup_host},
+    net::{TcpListener, TcpStream, lookup_host},
     time::{sleep, timeout},
 };
 
@@ -26,12 +27,6 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 const MAX_MESSAGE: u64 = 16 << 10;
 /// The body of the response to a request in which the server's proxy names the client.
 const AUTHENTICATED: &str = "authenticated";
-/// DNS queries for records that exist even if nothing is imported. The proxy of a pod has the SOA record of
-/// `svc.clusterset.local`, and control has the TXT record `dns-version.clusterset.local`.
-const ZONE_QUERIES: [&[u8]; 2] = [
-    b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x03svc\x0aclusterset\x05local\0\0\x06\0\x01",
-    b"\0\x02\x01\0\0\x01\0\0\0\0\0\0\x0bdns-version\x0aclusterset\x05local\0\0\x10\0\x01",
-];
 const DNS_PORT: u16 = 53;
 
 /// Runs the program of a test pod of `isthmus check --live`, until the pod is deleted.
@@ -39,10 +34,9 @@ const DNS_PORT: u16 = 53;
 /// # Errors
 /// If it cannot listen.
 pub async fn run(service: &str) -> Result<()> {
+    let [ipv4, ipv6] = family::LOOPBACKS.map(|address| SocketAddr::new(family::unspecified(address), POD_PORT));
     // The first address serves both families. The second is for a kernel without IPv6.
-    let addresses: [SocketAddr; 2] =
-        [(Ipv6Addr::UNSPECIFIED, POD_PORT).into(), (Ipv4Addr::UNSPECIFIED, POD_PORT).into()];
-    let listener = TcpListener::bind(addresses.as_slice()).await;
+    let listener = TcpListener::bind([ipv6, ipv4].as_slice()).await;
     tokio::spawn(serve(listener.with_context(|| format!("cannot listen on port {POD_PORT}"))?));
     loop {
         let (zone, calls) = tokio::join!(attempt(query_zone()), call_all(service));
@@ -79,14 +73,8 @@ async fn query_zone() -> Result<()> {
     let resolv_conf = fs::read_to_string("/etc/resolv.conf").context("cannot read /etc/resolv.conf")?;
     let server = resolv_conf.lines().find_map(|line| line.strip_prefix("nameserver")?.trim().parse::<IpAddr>().ok());
     let server = server.context("the pod has no nameserver")?;
-    let socket = UdpSocket::bind((family::unspecified(server), 0)).await?;
-    socket.connect((server, DNS_PORT)).await?;
-    for query in ZONE_QUERIES {
-        socket.send(query).await?;
-        let mut response = [0_u8; 512];
-        socket.recv(&mut response).await?;
-        // These bytes of the header count the answers (RFC 1035, 4.1.1).
-        if response[6..8] != [0, 0] {
+    for question in [query::SOA, query::VERSION] {
+        if query::ask(SocketAddr::new(server, DNS_PORT), question).await? == Answer::Record {
             return Ok(());
         }
     }

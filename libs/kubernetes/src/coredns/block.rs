@@ -25,7 +25,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    fn comment(self) -> String {
+    pub(super) fn comment(self) -> String {
         let text = match self {
             Self::Trial => "control writes this block, and takes it back unless it starts to work",
             Self::Confirmed => "control writes this block, and reverts changes to it",
@@ -68,10 +68,9 @@ pub(super) fn server_lines(listener: &Listener, address: IpAddr, serves_stale: b
 }
 
 /// Returns the text with exactly one block of the mesh: where it was, or else at the end.
-pub(super) fn with_block(text: &str, server_lines: &[String], stage: Stage) -> String {
+pub(super) fn with_block(text: &str, server_lines: &[String], comment: String) -> String {
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let server = if stage == Stage::Withdrawn { &[] } else { server_lines };
-    let block = [&[stage.comment()], server, &[END.to_owned()]].concat().join(newline);
+    let block = [&[comment], server_lines, &[END.to_owned()]].concat().join(newline);
     let rest = without_block(text);
     let lines: Vec<_> = text.split_inclusive('\n').collect();
     let old_offset: usize =

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use isthmus_mesh::hash::fnv1a;
 use serde_json::Value;
 
 use super::{
@@ -79,6 +80,10 @@ pub struct Files<'a> {
     config_maps: &'a [Value],
     files: Vec<File<'a>>,
     serves_stale: bool,
+    /// The images of CoreDNS.
+    images: Vec<String>,
+    /// True if a trial would meet neither a rollout nor an outage of CoreDNS.
+    may_retry: bool,
 }
 
 impl<'a> Files<'a> {
@@ -93,13 +98,25 @@ impl<'a> Files<'a> {
                 || file.key.ends_with(SERVER_SUFFIX)
                 || file.key.ends_with(OVERRIDE_SUFFIX)
         };
-        Self { config, config_maps, files: all.filter(is_configuration).collect(), serves_stale: false }
+        Self {
+            config,
+            config_maps,
+            files: all.filter(is_configuration).collect(),
+            serves_stale: false,
+            images: vec![],
+            may_retry: false,
+        }
     }
 
     /// Lets the block use what these pods of CoreDNS understand. Otherwise it is written for the oldest versions.
     #[must_use]
     pub fn read_by(self, pods: &Pods) -> Self {
-        Self { serves_stale: pods.know_stale_options() == Some(true), ..self }
+        Self {
+            serves_stale: pods.know_stale_options() == Some(true),
+            images: pods.images().into_iter().map(String::from).collect(),
+            may_retry: pods.are_settled(),
+            ..self
+        }
     }
 
     /// Returns the stage of the mesh's block, if the configured entry has the block.
@@ -157,13 +174,21 @@ impl<'a> Files<'a> {
         self.plan_at(address, Stage::Confirmed)
     }
 
-    /// Returns the stage in which the block is kept. A new or changed block is on trial.
+    /// Returns the stage in which the block is kept. A new or changed block is on trial. A withdrawn block gets
+    /// another trial only if that would differ from the failed trial, because no pod of CoreDNS may start meanwhile.
     pub(super) fn stage_for(&self, address: IpAddr) -> Stage {
+        let has_failed = || self.configured().is_some_and(|file| file.text.contains(&self.withdrawal_comment(address)));
         match self.stage() {
-            Some(Stage::Withdrawn) => Stage::Withdrawn,
+            Some(Stage::Withdrawn) if !self.may_retry || has_failed() => Stage::Withdrawn,
             Some(Stage::Confirmed) if self.plan(address).changes.is_empty() => Stage::Confirmed,
             _ => Stage::Trial,
         }
+    }
+
+    /// Returns the comment of a withdrawn block. It ends with a hash of what was tried: the block and the images.
+    fn withdrawal_comment(&self, address: IpAddr) -> String {
+        let tried = format!("{} {}", self.lines_to_add(address), self.images.join(" "));
+        format!("{} ({:016x})", Stage::Withdrawn.comment(), fnv1a(tried.bytes()))
     }
 
     pub(super) fn plan_at(&self, address: IpAddr, stage: Stage) -> Plan {
@@ -179,7 +204,11 @@ impl<'a> Files<'a> {
             Err(refusal) => return Plan { changes: Changes::new(), refusal: Some(refusal) },
         };
         let old = file.map_or("", |file| file.text);
-        let new = block::with_block(old, &block::server_lines(&listener, address, self.serves_stale), stage);
+        let new = if stage == Stage::Withdrawn {
+            block::with_block(old, &[], self.withdrawal_comment(address))
+        } else {
+            block::with_block(old, &block::server_lines(&listener, address, self.serves_stale), stage.comment())
+        };
         if new == old {
             changes.remove(key);
         } else {

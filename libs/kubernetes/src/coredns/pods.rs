@@ -1,6 +1,6 @@
 //! What the pods of CoreDNS show: their version, their addresses, and whether they start.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use serde_json::Value;
 
@@ -41,10 +41,19 @@ impl Pods {
     pub fn crashing(&self) -> Option<&str> {
         let has_crashed = |status: &Value| {
             let exit_code = |state| status.get(state)?.pointer("/terminated/exitCode")?.as_i64();
-            status.get("ready") != Some(&Value::Bool(true))
-                && exit_code("state").or_else(|| exit_code("lastState")) == Some(REFUSAL_EXIT_CODE)
+            !is_ready(status) && exit_code("state").or_else(|| exit_code("lastState")) == Some(REFUSAL_EXIT_CODE)
         };
         self.0.iter().find(|pod| container(pod, "/status/containerStatuses").is_some_and(has_crashed)).map(name_of)
+    }
+
+    pub(super) fn images(&self) -> BTreeSet<&str> {
+        self.0.iter().filter_map(image).collect()
+    }
+
+    /// Returns true if all pods have the same image and are ready, as after a rollout.
+    pub(super) fn are_settled(&self) -> bool {
+        let has_started = |pod: &Value| container(pod, "/status/containerStatuses").is_some_and(is_ready);
+        self.images().len() == 1 && self.0.iter().all(has_started)
     }
 
     pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -57,10 +66,17 @@ fn container<'a>(pod: &'a Value, list: &str) -> Option<&'a Value> {
     pod.pointer(list)?.as_array()?.iter().find(|entry| entry.get("name").is_some_and(|name| name == "coredns"))
 }
 
+fn is_ready(status: &Value) -> bool {
+    status.get("ready") == Some(&Value::Bool(true))
+}
+
+fn image(pod: &Value) -> Option<&str> {
+    container(pod, "/spec/containers")?.get("image")?.as_str()
+}
+
 /// Reads a tag such as `v1.11.1-eksbuild.4`.
 fn version(pod: &Value) -> Option<(u32, u32)> {
-    let image = container(pod, "/spec/containers")?.get("image")?.as_str()?;
-    let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
+    let (_, tag) = image(pod)?.split('@').next()?.rsplit_once(':')?;
     let mut numbers = tag.trim_start_matches('v').split(['.', '-']).map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next()??))
 }

@@ -84,11 +84,37 @@ fn a_changed_block_is_on_trial_and_a_withdrawn_block_stays_away_until_its_commen
     assert_eq!(stage(COREFILE), Stage::Trial);
     assert_eq!(stage(&confirmed), Stage::Confirmed);
     assert_eq!(stage(&confirmed.replace("10.96.0.53", "10.96.0.9")), Stage::Trial);
-    let withdrawn = block::with_block(&confirmed, &["unused".into()], Stage::Withdrawn);
+    let withdrawn = block::with_block(&confirmed, &[], Stage::Withdrawn.comment());
     assert_eq!(stage(&withdrawn), Stage::Withdrawn);
     assert!(withdrawn.strip_prefix(COREFILE).unwrap().lines().all(|line| line.starts_with('#')));
     assert_eq!(block::without_block(&withdrawn), COREFILE);
     assert_eq!(stage(&format!("{COREFILE}# END isthmus\n")), Stage::Trial);
+}
+
+#[test]
+fn a_withdrawn_block_is_tried_again_once_another_image_is_rolled_out() {
+    let config = CorednsConfig::default();
+    let address = IpAddr::from([10, 96, 0, 53]);
+    let pod = |image: &str, ready: bool| {
+        json!({
+            "spec": { "containers": [{ "name": "coredns", "image": image }] },
+            "status": { "containerStatuses": [{ "name": "coredns", "ready": ready }] },
+        })
+    };
+    let before = [config_map("coredns", json!({ "Corefile": written(COREFILE) }))];
+    let failed = Files::new(&config, &before).read_by(&Pods::new(vec![pod("old", false)]));
+    let after = [config_map("coredns", json!(failed.plan_at(address, Stage::Withdrawn).changes))];
+    assert!(Files::new(&config, &after).sources().is_empty());
+    for (pods, stage) in [
+        (vec![], Stage::Withdrawn),
+        (vec![pod("old", true), pod("old", true)], Stage::Withdrawn),
+        (vec![pod("old", true), pod("new", true)], Stage::Withdrawn),
+        (vec![pod("new", false)], Stage::Withdrawn),
+        (vec![pod("new", true)], Stage::Trial),
+    ] {
+        let pods = Pods::new(pods);
+        assert_eq!(Files::new(&config, &after).read_by(&pods).stage_for(address), stage, "{pods:?}");
+    }
 }
 
 #[test]

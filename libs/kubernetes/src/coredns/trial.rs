@@ -2,16 +2,18 @@
 //! nothing seems wrong until its next pod cannot start. Only a query shows whether it has taken the block.
 
 use std::{
-    io,
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
 use futures_util::future::join_all;
-use isthmus_mesh::family;
-use tokio::net::UdpSocket;
 
-use super::{block::Stage, files::Files, pods::Pods};
+use super::{
+    block::Stage,
+    files::Files,
+    pods::Pods,
+    query::{self, Answer},
+};
 
 /// How long CoreDNS may lack the zone. The kubelet takes up to 90 s to pass a change on, and `reload` up to 45 s.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -19,9 +21,6 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most pods of CoreDNS that are asked.
 const MAX_ASKED: usize = 8;
 const DNS_PORT: u16 = 53;
-/// A query for the TXT record that the zone always has (RFC 1035, 4.1).
-const QUERY: &[u8] = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x0bdns-version\x0aclusterset\x05local\0\0\x10\0\x01";
-const SERVFAIL: u8 = 2;
 
 /// What one look at CoreDNS shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,47 +57,25 @@ impl Trial {
 pub(super) async fn observe(files: &Files<'_>, pods: &Pods, control: IpAddr) -> Evidence {
     let port = files.port().unwrap_or(DNS_PORT);
     let answers = join_all(pods.addresses().take(MAX_ASKED).map(|pod| ask(SocketAddr::new(pod, port)))).await;
-    if answers.contains(&Answer::Record) {
+    if answers.contains(&Some(Answer::Record)) {
         return Evidence::Serves;
     }
     if pods.crashing().is_some() {
         return Evidence::Crashes;
     }
     // Control itself fails queries until it knows the other clusters, and a working block passes that failure on.
-    let fails_alone =
-        answers.contains(&Answer::Failure) && ask(SocketAddr::new(control, DNS_PORT)).await == Answer::Record;
+    let fails_alone = answers.contains(&Some(Answer::Failure))
+        && ask(SocketAddr::new(control, DNS_PORT)).await == Some(Answer::Record);
     // Without `reload`, the block has its first chance when a pod starts.
-    if files.has_reload() && (fails_alone || answers.contains(&Answer::NoRecord)) {
+    if files.has_reload() && (fails_alone || answers.contains(&Some(Answer::NoRecord))) {
         Evidence::LacksZone
     } else {
         Evidence::Inconclusive
     }
 }
 
-#[derive(PartialEq, Eq)]
-enum Answer {
-    Record,
-    NoRecord,
-    Failure,
-    Silence,
-}
-
-async fn ask(server: SocketAddr) -> Answer {
-    let exchange = async {
-        let socket = UdpSocket::bind((family::unspecified(server.ip()), 0)).await?;
-        socket.connect(server).await?;
-        socket.send(QUERY).await?;
-        let mut response = [0; 512];
-        socket.recv(&mut response).await?;
-        io::Result::Ok(response)
-    };
-    let Ok(Ok(response)) = tokio::time::timeout(QUERY_TIMEOUT, exchange).await else { return Answer::Silence };
-    let [_, _, _, flags, _, _, _, answer_count, ..] = response;
-    match flags & 0xF {
-        SERVFAIL => Answer::Failure,
-        _ if answer_count > 0 => Answer::Record,
-        _ => Answer::NoRecord,
-    }
+async fn ask(server: SocketAddr) -> Option<Answer> {
+    tokio::time::timeout(QUERY_TIMEOUT, query::ask(server, query::VERSION)).await.ok()?.ok()
 }
 
 #[cfg(test)]
