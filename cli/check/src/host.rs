@@ -140,9 +140,8 @@ async fn workload_findings(plan: &Plan, workload: &AddedWorkload) -> Vec<Finding
     });
     let address = workload.spec.sidecar.get("application").and_then(|address| address.as_str()?.parse::<IpAddr>().ok());
     let is_localhost = workload.spec.sidecar.get("application_host").is_some_and(|host| host == "localhost");
-    let calls_as_remote = workload.spec.sidecar.contains_key("call_from_pod_address");
     if workload.spec.export
-        && !calls_as_remote
+        && !workload.spec.calls_as_remote()
         && (is_localhost || address.is_some_and(|address| address.is_loopback()))
     {
         findings.push(

@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use isthmus_mesh::family;
 use isthmus_runtime::packet_socket::{Connection, Listener};
 use isthmus_tcp::probe;
 use rustix::{fs::Mode, process::umask};
@@ -70,7 +71,8 @@ async fn hand_over(sidecar: Connection, network: Arc<ProgramNetwork>, workload: 
 
 /// Returns the addresses that a server may have bound.
 fn addresses(workload: IpAddr, port: u16) -> [SocketAddr; 3] {
-    [workload, Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].map(|address| SocketAddr::new(address, port))
+    let [ipv4, ipv6] = family::LOOPBACKS;
+    [workload, ipv4, ipv6].map(|address| SocketAddr::new(address, port))
 }
 
 /// Returns true if the program listens on a port. The program sees no connection.

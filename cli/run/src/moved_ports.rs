@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    net::{IpAddr, SocketAddr, UdpSocket},
     ops::RangeInclusive,
     os::{
         linux::net::SocketAddrExt,
@@ -12,6 +12,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
+use isthmus_mesh::family;
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 
@@ -86,7 +87,7 @@ fn claim(port: u16) -> Option<Moved> {
             .and_then(|socket| socket.bind(&address.into()))
             .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
     };
-    let is_free = !is_taken(Ipv4Addr::UNSPECIFIED.into()) && !is_taken(Ipv6Addr::UNSPECIFIED.into());
+    let is_free = !family::LOOPBACKS.into_iter().map(family::unspecified).any(is_taken);
     is_free.then(|| Moved { port, addresses: BTreeSet::new(), _claim: claim })
 }
 

@@ -11,17 +11,14 @@ mod stream;
 mod tcp;
 mod udp;
 
-use std::{
-    net::{Ipv4Addr, SocketAddr},
-    os::fd::OwnedFd,
-    sync::Arc,
-};
+use std::{net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 
 use anyhow::{Context, Result};
 use isthmus_localmesh::{
     plan::workload_spec::{AddedWorkload, PortForward},
     state::StateDir,
 };
+use isthmus_mesh::family;
 use isthmus_output::stderr;
 use isthmus_runtime::{listen, users::current_user_id};
 use isthmus_tcp::peer::{self, Peer, Peers};
@@ -91,7 +88,7 @@ impl Outbound {
 
     /// Serves a local port that leads to a service, in the background.
     pub(crate) async fn forward(&self, network: &ProgramNetwork, forward: &PortForward) -> Result<()> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, forward.local_port));
+        let address = SocketAddr::new(family::LOCALHOST, forward.local_port);
         let socket = network.tcp_socket(address).await?;
         socket.set_reuseaddr(true)?;
         let listener = socket.bind(address).and_then(|()| socket.listen(BACKLOG));

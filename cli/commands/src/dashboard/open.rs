@@ -2,7 +2,7 @@
 //! the command stays and relays its requests.
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::SocketAddr,
     process::{Command, Stdio},
     sync::Arc,
 };
@@ -12,7 +12,7 @@ use isthmus_access::target::MeshTarget;
 use isthmus_api::dashboard::SECRET_FILE;
 use isthmus_args::DashboardArgs;
 use isthmus_localmesh::state::StateDir;
-use isthmus_mesh::ports;
+use isthmus_mesh::{family, ports};
 use isthmus_output::{stderr, stdout};
 use isthmus_runtime::{drain::Drain, http1};
 use tokio::net::TcpListener;
@@ -62,9 +62,9 @@ fn secret_file(state: &StateDir, control: SocketAddr) -> Option<std::path::PathB
 async fn serve(upstream: Arc<Upstream>, args: &DashboardArgs) -> Result<()> {
     let mut shutdown = ShutdownSignal::listen()?;
     let port = args.port.unwrap_or(ports::DASHBOARD);
-    let mut listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+    let mut listener = TcpListener::bind((family::LOCALHOST, port)).await;
     if listener.is_err() && args.port.is_none() {
-        listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+        listener = TcpListener::bind((family::LOCALHOST, 0)).await;
     }
     let listener =
         listener.with_context(|| format!("the dashboard needs another --port: cannot listen on 127.0.0.1:{port}"))?;

@@ -1,10 +1,11 @@
 //! Turns the options of `isthmus forward` into a workload.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use anyhow::{Context, Result, ensure};
 use isthmus_args::{ForwardArgs, ForwardOptions};
 use isthmus_localmesh::{plan::workload_spec::WorkloadSpec, state::StateDir};
+use isthmus_mesh::family;
 use isthmus_output::stderr;
 use isthmus_tcp::peer::is_machine_prepared;
 use serde_json::json;
@@ -56,5 +57,5 @@ fn addresses(options: &ForwardOptions) -> Result<Vec<IpAddr>> {
         let bound = UdpSocket::bind((*address, 0)).ok().filter(|_| !address.is_multicast());
         bound.with_context(|| format!("{address} is not an address of this machine; `ip address` lists them"))?;
     }
-    Ok(if options.address.is_empty() { vec![Ipv4Addr::LOCALHOST.into()] } else { options.address.clone() })
+    Ok(if options.address.is_empty() { vec![family::LOCALHOST] } else { options.address.clone() })
 }

@@ -1,11 +1,12 @@
 //! Turns the options of `isthmus expose` into workloads. Each server gets a sidecar, and so is an endpoint with a health of
 //! its own.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
 use isthmus_args::{ExposeArgs, ExposeOptions, ServerAddress};
 use isthmus_localmesh::{plan::workload_spec::WorkloadSpec, state::StateDir};
+use isthmus_mesh::family;
 use isthmus_output::stderr;
 use isthmus_tcp::{probe::is_open, source::machine_address};
 use serde_json::json;
@@ -14,10 +15,6 @@ use tokio::net::lookup_host;
 use super::stored::{self, Side};
 
 const MAX_SERVERS: usize = 16;
-/// The setting of a sidecar that calls its server from the address of the machine.
-const CALLS_AS_REMOTE: &str = "call_from_pod_address";
-const LOOPBACK_V4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-const LOOPBACK_V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
 
 /// Makes the servers the only ones of their name.
 pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs, options: &ExposeOptions) -> Result<()> {
@@ -31,7 +28,7 @@ pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs, op
     let present = stored::find(state, Side::Server, &spec)?;
     let earlier: Vec<_> = present.iter().filter_map(|workload| address_of(&workload.spec)).collect();
     let servers = match options.servers.as_slice() {
-        [] if args.address == LOOPBACK_V4 => {
+        [] if args.address == family::LOCALHOST => {
             let loopback = loopback_of(target, &earlier).await;
             let same = present.iter().find(|workload| address_of(&workload.spec) == Some(loopback.into()));
             choose_source(&mut spec, SocketAddr::new(loopback, target), same.map(|workload| &workload.spec)).await;
@@ -62,13 +59,13 @@ pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs, op
 async fn choose_source(spec: &mut WorkloadSpec, server: SocketAddr, earlier: Option<&WorkloadSpec>) {
     let loopback = server.ip();
     let calls_as_remote = match (earlier, machine_address(loopback)) {
-        (Some(earlier), _) => earlier.sidecar.contains_key(CALLS_AS_REMOTE),
+        (Some(earlier), _) => earlier.calls_as_remote(),
         (None, Ok(machine)) => is_open(SocketAddr::new(machine, server.port())).await,
         (None, Err(_)) => false,
     };
     let name = &spec.name;
     if calls_as_remote {
-        spec.sidecar.insert(CALLS_AS_REMOTE.into(), json!(true));
+        spec.sidecar.insert(WorkloadSpec::CALLS_AS_REMOTE.into(), json!(true));
         stderr::write_line(format!(
             "{name} sees its callers at this machine's network address; if it admits only local clients, add \
              --address {loopback}"
@@ -83,12 +80,12 @@ async fn choose_source(spec: &mut WorkloadSpec, server: SocketAddr, earlier: Opt
 
 /// A server that binds `localhost`, as Node does, may have only ::1. One that is stopped keeps its earlier address.
 async fn loopback_of(port: u16, earlier: &[ServerAddress]) -> IpAddr {
-    for address in [LOOPBACK_V4, LOOPBACK_V6] {
+    for address in family::LOOPBACKS {
         if is_open(SocketAddr::new(address, port)).await {
             return address;
         }
     }
-    if earlier.contains(&LOOPBACK_V6.into()) { LOOPBACK_V6 } else { LOOPBACK_V4 }
+    family::LOOPBACKS.into_iter().rfind(|&address| earlier.contains(&address.into())).unwrap_or(family::LOCALHOST)
 }
 
 fn with_server(mut spec: WorkloadSpec, server: &ServerAddress) -> Result<WorkloadSpec> {
@@ -128,7 +125,7 @@ pub async fn explain_failure(spec: &WorkloadSpec) -> Option<String> {
         }
     }
     if server.ip().is_some_and(|address| address.is_loopback()) {
-        for other in [LOOPBACK_V4, LOOPBACK_V6] {
+        for other in family::LOOPBACKS {
             if is_open(SocketAddr::new(other, port)).await {
                 return Some(format!(
                     "port {port} is open at {other}, not at {host}; expose it with --address {other}"

@@ -41,6 +41,9 @@ pub struct WorkloadSpec {
 }
 
 impl WorkloadSpec {
+    /// The setting of the sidecar behind [`Self::calls_as_remote`].
+    pub const CALLS_AS_REMOTE: &str = "call_from_pod_address";
+
     /// Describes a client in the default namespace.
     #[must_use]
     pub fn new(cluster: ClusterName, name: &str) -> Self {
@@ -108,6 +111,12 @@ impl WorkloadSpec {
     #[must_use]
     pub fn is_copy_of(&self, other: &Self) -> bool {
         self.cluster == other.cluster && self.namespace == other.namespace && self.name == other.name
+    }
+
+    /// Returns true if the sidecar calls its server from the address of the machine, and not from loopback.
+    #[must_use]
+    pub fn calls_as_remote(&self) -> bool {
+        self.sidecar.get(Self::CALLS_AS_REMOTE) == Some(&Value::Bool(true))
     }
 }
 

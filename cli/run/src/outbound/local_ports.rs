@@ -1,16 +1,11 @@
 //! The ports of the relay to which a program without namespaces is led. Each stands for one destination, and stays open
 //! as long as the program runs, because the program may keep the changed address.
 
-use std::{
-    collections::HashMap,
-    io,
-    net::{Ipv4Addr, SocketAddr},
-    sync::Arc,
-};
+use std::{collections::HashMap, io, net::SocketAddr, sync::Arc};
 
 use anyhow::Result;
 use isthmus_localmesh::{plan::workload_spec::AddedWorkload, state::StateDir};
-use isthmus_mesh::ports;
+use isthmus_mesh::{family, ports};
 use isthmus_tcp::peer;
 use tokio::{
     net::{TcpSocket, TcpStream, UdpSocket},
@@ -91,7 +86,7 @@ impl LocalPorts {
         if let Some(port) = self.nameservers.get(&nameserver) {
             return Ok(*port);
         }
-        let socket = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let socket = std::net::UdpSocket::bind((family::LOCALHOST, 0))?;
         socket.set_nonblocking(true)?;
         let port = socket.local_addr()?.port();
         tokio::spawn(answer_queries(Arc::new(UdpSocket::from_std(socket)?), Arc::clone(&self.resolver), nameserver));
@@ -115,7 +110,7 @@ impl LocalPorts {
             return Err(io::Error::other(format!("it has called {MAX_DESTINATIONS} destinations through the mesh")));
         }
         // The address is kept if possible, because the program may go on to use it with another port.
-        let ip = if to.ip().is_loopback() { to.ip() } else { Ipv4Addr::LOCALHOST.into() };
+        let ip = if to.ip().is_loopback() { to.ip() } else { family::LOCALHOST };
         let socket = TcpSocket::new_v4()?;
         socket.bind((ip, 0).into())?;
         let listener = socket.listen(BACKLOG)?;
