@@ -40,10 +40,7 @@ use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 
 use crate::inspect::listing;
 
-pub use self::{
-    control_planes::{ControlPlanes, TIMEOUT, unreachable_warnings},
-    operations::{current_user, send_with_login},
-};
+pub use self::control_planes::{ControlPlanes, TIMEOUT, unreachable_warnings};
 
 /// Runs `isthmus failover`.
 pub async fn run(target: &MeshTarget, command: FailoverCommand, options: &FailoverOptions) -> Result<()> {

@@ -15,7 +15,7 @@ use isthmus_output::{stderr, stdout, table::field, terminal};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::{failover::send_with_login, trust::find_control};
+use crate::{author, trust::find_control};
 
 const PATH: &str = "/api/federation-key/rotation";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,7 +47,7 @@ pub async fn run(target: &MeshTarget, args: &RotateKeyArgs) -> Result<()> {
             format!("Replace the federation key of {cluster}? Afterwards no cluster can run a release before 0.5.0.");
         ensure!(terminal::confirm(&question)?, "not confirmed, so nothing was changed");
     }
-    let started = send_with_login(&control, Method::POST, PATH, &json!({ "ignore": args.ignore }), START_TIMEOUT).await;
+    let started = author::send(&control, Method::POST, PATH, &json!({ "ignore": args.ignore }), START_TIMEOUT).await;
     let started = started.with_context(|| format!("cannot rotate the federation key of {cluster}"))?;
     let progress = follow(target, args, control.admin_address, started).await?;
     if !args.output.is_table() {

@@ -12,7 +12,7 @@ use isthmus_output::{
 };
 use serde_json::Value;
 
-use crate::failover::current_user;
+use crate::author::current_user;
 
 const COLUMNS: [Column; 7] = [
     ("ID", |row| field(row, "id")),

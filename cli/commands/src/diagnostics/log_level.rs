@@ -4,7 +4,6 @@ use anyhow::{Result, bail};
 use futures_util::{StreamExt, stream};
 use http::Method;
 use isthmus_access::target::{ControlPlane, MeshTarget};
-use isthmus_api::LOGIN_REQUIRED;
 use isthmus_args::LogLevelArgs;
 use isthmus_client::admin;
 use isthmus_output::{
@@ -71,14 +70,13 @@ async fn request(component: &Component, args: &LogLevelArgs) -> Result<Value> {
         None if args.reset => (Method::DELETE, "/logging".to_owned()),
         None => return admin::get_json(address, "/logging").await,
     };
-    let request = admin::json_request(method.clone(), address, &path, &Value::Null)?;
-    match (admin::send_to_admin(address, request, TIMEOUT).await, &component.place) {
-        // Only control in the network of its node asks for a login.
-        (Err(refusal), Place::Pod { client, .. }) if refusal.to_string().starts_with(LOGIN_REQUIRED) => {
+    match &component.place {
+        // Control asks for a login if it runs in the network of its node.
+        Place::Pod { client, .. } if component.role == "control" => {
             let cluster = component.cluster.clone();
             let control = ControlPlane { cluster, admin_address: address, api_server: Some(client.clone()) };
             author::send(&control, method, &path, &Value::Null, TIMEOUT).await
         }
-        (response, _) => response,
+        _ => admin::send_to_admin(address, admin::json_request(method, address, &path, &Value::Null)?, TIMEOUT).await,
     }
 }

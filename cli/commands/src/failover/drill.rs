@@ -78,7 +78,7 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     let start = |action| StartRequest {
         action,
         duration: Some(request.duration),
-        author: operations::current_user(),
+        author: crate::author::current_user(),
         reason: request.reason.clone(),
         close_connections: request.close_connections,
     };

@@ -25,7 +25,6 @@ use isthmus_output::{stdout, table, time_format};
 use serde::Serialize;
 
 use crate::author;
-pub use author::{current_user, send as send_with_login};
 pub use batch::{Batch, StartedOperation};
 pub use cancel::{cancel, cancel_by_name};
 
@@ -67,7 +66,7 @@ pub async fn start(
     let request = |action: &Action| StartRequest {
         action: action.clone(),
         duration: arguments.duration,
-        author: current_user(),
+        author: author::current_user(),
         reason: reason.clone(),
         close_connections: arguments.close_connections,
     };

@@ -10,7 +10,10 @@ use isthmus_mesh::name::ClusterName;
 use isthmus_output::{stderr, stdout};
 use serde::Serialize;
 
-use crate::failover::{ControlPlanes, TIMEOUT, current_user, send_with_login};
+use crate::{
+    author,
+    failover::{ControlPlanes, TIMEOUT},
+};
 
 /// A skip, with the cluster that has recorded it.
 #[derive(Serialize)]
@@ -23,7 +26,7 @@ struct Recorded {
 pub async fn run(target: &MeshTarget, args: SkipArgs) -> Result<()> {
     let SkipArgs { cluster, service, undo, reason, selector, output } = args;
     let service = service.as_deref().map(parse_service).transpose()?;
-    let request = SkipRequest { cluster, service, undo, author: current_user(), reason };
+    let request = SkipRequest { cluster, service, undo, author: author::current_user(), reason };
     let ControlPlanes(controls) = ControlPlanes::select(target, &selector).await?;
     let results = join_all(controls.iter().map(|control| send(control, &request))).await;
     let mut recorded = vec![];
@@ -54,7 +57,7 @@ pub async fn run(target: &MeshTarget, args: SkipArgs) -> Result<()> {
 
 async fn send(control: &ControlPlane, request: &SkipRequest) -> Result<Vec<Skipped>> {
     let body = serde_json::to_value(request)?;
-    let response = send_with_login(control, Method::POST, "/api/rollouts/skips", &body, TIMEOUT).await?;
+    let response = author::send(control, Method::POST, "/api/rollouts/skips", &body, TIMEOUT).await?;
     serde_json::from_value(response)
         .context("this release does not understand its response; it may run another release")
 }

@@ -14,7 +14,7 @@ use isthmus_mesh::{
 use isthmus_output::stderr;
 
 use super::clusters::Clusters;
-use crate::failover::{current_user, send_with_login};
+use crate::author;
 
 const PATH: &str = "/api/switchovers/claims";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -72,11 +72,11 @@ impl Claimant<'_> {
     /// releases check the owner again at each step.
     async fn send(&self, claim: Claim) -> Option<Occupied> {
         let mut request = ClaimRequest::new(self.clusters.service.clone(), self.clusters.owner, claim);
-        request.author = current_user();
+        request.author = author::current_user();
         let body = serde_json::to_value(request).ok()?;
         let response = match claim {
             Claim::Renew | Claim::Release => admin::post_json(self.control.admin_address, PATH, &body, TIMEOUT).await,
-            _ => send_with_login(self.control, Method::POST, PATH, &body, self.clusters.args.timeout).await,
+            _ => author::send(self.control, Method::POST, PATH, &body, self.clusters.args.timeout).await,
         };
         serde_json::from_value(response.ok()?).ok()?
     }

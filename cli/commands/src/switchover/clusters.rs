@@ -18,7 +18,10 @@ use isthmus_output::stderr;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::failover::{ControlPlanes, TIMEOUT, current_user, send_with_login, unreachable_warnings};
+use crate::{
+    author,
+    failover::{ControlPlanes, TIMEOUT, unreachable_warnings},
+};
 
 const PATH: &str = "/api/switchovers";
 /// Clients wait during a switchover, so its steps follow each other closely.
@@ -124,7 +127,7 @@ impl Clusters<'_> {
     /// Ends the mode in the cluster of a row.
     pub(super) async fn end(&self, row: &SwitchoverRow) -> Result<Decision> {
         let mut request = EndRequest::new(self.service.clone(), row.record.term);
-        request.author = current_user();
+        request.author = author::current_user();
         request.reason.clone_from(&self.args.reason);
         self.post(self.control(&row.cluster)?, &format!("{PATH}/ends"), &request).await
     }
@@ -135,7 +138,7 @@ impl Clusters<'_> {
             command,
             term: seen.term,
             result: None,
-            author: current_user(),
+            author: author::current_user(),
             reason: self.args.reason.clone(),
         });
         step.owner = Some(self.owner);
@@ -144,7 +147,7 @@ impl Clusters<'_> {
 
     async fn post(&self, control: &ControlPlane, path: &str, request: &impl Serialize) -> Result<Decision> {
         let body = serde_json::to_value(request)?;
-        let response = send_with_login(control, Method::POST, path, &body, self.args.timeout).await?;
+        let response = author::send(control, Method::POST, path, &body, self.args.timeout).await?;
         serde_json::from_value(response).context("this release does not understand the response of control")
     }
 }

@@ -14,7 +14,7 @@ use isthmus_mesh::name::ClusterName;
 use isthmus_output::{stderr, stdout, table::field, time_format::format_date_time};
 use tokio::time::Instant;
 
-use crate::failover::send_with_login;
+use crate::author;
 
 const PATH: &str = "/api/trust/rotation";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ pub(super) async fn run(target: &MeshTarget, args: &RotateArgs) -> Result<()> {
     let cluster = &args.cluster;
     let control = find_control(target, cluster, args.control).await?;
     let request = RotateRequest { self_signed: args.self_signed, ignore: args.ignore.iter().cloned().collect() };
-    let started = send_with_login(&control, Method::POST, PATH, &serde_json::to_value(request)?, START_TIMEOUT).await;
+    let started = author::send(&control, Method::POST, PATH, &serde_json::to_value(request)?, START_TIMEOUT).await;
     let started = serde_json::from_value(started.with_context(|| format!("cannot rotate the root of {cluster}"))?)?;
     let (status, waiting_for) = follow(target, args, control.admin_address, started).await;
     if !args.output.is_table() {
