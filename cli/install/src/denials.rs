@@ -7,11 +7,15 @@ use futures_util::{StreamExt, stream};
 use isthmus_access::{
     ambient::{generation, locate},
     json::{full_name, list_at, text_at},
-    pods::{is_edge_proxy, node_of, sidecar},
+    pods::{is_active, is_edge_proxy, node_of, sidecar},
     target::AdminPort,
 };
+use isthmus_chart::settings::{self, Setting};
 use isthmus_client::admin;
-use isthmus_config::analysis::{self, InputFile, Message, RunningPod};
+use isthmus_config::{
+    analysis::{self, InputFile, Message, RunningPod},
+    resource::is_guard_kind,
+};
 use isthmus_inject::names::{DATAPLANE_MODE, ISTIO_DATAPLANE_MODE};
 use isthmus_kubernetes::{
     Kind,
@@ -26,21 +30,8 @@ use serde_json::{Value, json};
 
 use crate::{cluster::KubernetesCluster, istio_objects, release::Release};
 
-/// The kinds that may be guards, or that decide where a guard applies.
-const KINDS: [Kind; 12] = [
-    Kind::AuthorizationPolicy,
-    Kind::PeerAuthentication,
-    Kind::RequestAuthentication,
-    Kind::EnvoyFilter,
-    Kind::TrafficExtension,
-    Kind::RateLimit,
-    Kind::Sidecar,
-    Kind::DestinationRule,
-    Kind::BackendTlsPolicy,
-    Kind::MeshCluster,
-    Kind::ServiceExport,
-    Kind::Gateway,
-];
+/// The other kinds that can cause a denial: an invalid export admits nobody, and the rest lead to authorizers.
+const RELATED_KINDS: [Kind; 3] = [Kind::ServiceExport, Kind::ServiceEntry, Kind::VirtualService];
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Proxies that are asked at the same time.
 const CONCURRENCY: usize = 16;
@@ -49,10 +40,10 @@ const CONCURRENCY: usize = 16;
 pub(crate) async fn in_cluster(cluster: &KubernetesCluster, release: &Release) -> Result<Vec<String>> {
     let client = &cluster.objects;
     let mut objects = istio_objects::list(client, ("extensions.istio.io", "WasmPlugin", &["v1alpha1"]), None).await?;
-    for kind in KINDS {
+    for kind in kinds() {
         objects.extend(list(client, kind).await?);
     }
-    let config = json!({"rootNamespace": istio_objects::root_namespace_of_settings(&release.settings)});
+    let config = mesh_config(&release.settings);
     objects.push(
         json!({"apiVersion": "install.istio.io/v1alpha1", "kind": "IstioOperator", "spec": {"meshConfig": config}}),
     );
@@ -106,6 +97,21 @@ pub async fn script_errors(port: Result<AdminPort>, pod: &RunningPod, origin: &s
 fn has_script_errors(metrics: &str) -> bool {
     let mut failures = metrics.lines().filter(|line| line.starts_with("isthmus_proxy_script_failures_total{"));
     failures.any(|line| line.contains(r#"reason="error""#) && !line.ends_with(" 0"))
+}
+
+/// Returns the custom resources that are checked.
+fn kinds() -> impl Iterator<Item = Kind> {
+    let guards = Kind::ALL.into_iter().filter(|kind| is_guard_kind(kind.group(), kind.as_str()));
+    guards.filter(|kind| kind.crd_name().is_some()).chain(RELATED_KINDS)
+}
+
+/// Returns the fields of `meshConfig` that name the authorizers, or decide which proxies see an object.
+fn mesh_config(settings: &[Setting]) -> Value {
+    let values = settings::to_values(settings);
+    let mut fields = values.get("meshConfig").and_then(Value::as_object).cloned().unwrap_or_default();
+    fields.retain(|name, _| name == "rootNamespace" || name == "extensionProviders" || name.ends_with("ExportTo"));
+    fields.retain(|_, value| !value.is_null());
+    Value::Object(fields)
 }
 
 /// Returns the objects of a kind as control reads them.
@@ -162,8 +168,9 @@ fn running(pod: &Value, namespaces: &BTreeMap<&str, &Value>, ambient_labels: &[&
     running.name = text_at(pod, "/metadata/name").into();
     running.labels =
         pod.pointer("/metadata/labels").and_then(|all| serde_json::from_value(all.clone()).ok()).unwrap_or_default();
+    running.is_ingress = is_edge_proxy(pod);
     running.is_ambient = !has_own_proxy && mode.is_some_and(|mode| mode != "none");
-    (text_at(pod, "/status/phase") == "Running" && (has_own_proxy || running.is_ambient)).then_some(running)
+    (is_active(pod) && (has_own_proxy || running.is_ambient)).then_some(running)
 }
 
 #[cfg(test)]
@@ -197,6 +204,23 @@ mod tests {
             assert_eq!(count(kind, &spec, "ambient"), expected, "{spec}");
             assert_eq!(count(kind, &spec, "none"), 0, "{spec}");
         }
+    }
+
+    #[test]
+    fn the_guards_of_the_parser_and_the_providers_of_the_release_are_checked() {
+        let is_checked = |kind| kinds().any(|own| own == kind);
+        assert!([Kind::BackendTlsPolicy, Kind::Gateway, Kind::ServiceEntry].into_iter().all(is_checked));
+        assert!(!is_checked(Kind::IstioGateway) && !is_checked(Kind::Namespace));
+        let provider = json!({"name": "a", "envoyExtAuthzHttp": {"service": "a.test", "port": 80}});
+        let config = json!({"rootNamespace": "top", "extensionProviders": [provider]});
+        assert_eq!(mesh_config(&[Setting::from_value("meshConfig", &config)]), config);
+    }
+
+    #[test]
+    fn a_pod_that_is_being_deleted_does_not_count() {
+        let metadata = json!({"labels": {DATAPLANE_MODE: "ambient"}, "deletionTimestamp": "2026-01-01T00:00:00Z"});
+        let pod = json!({"metadata": metadata, "status": {"phase": "Running"}});
+        assert!(running(&pod, &BTreeMap::new(), &[DATAPLANE_MODE]).is_none());
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 mod cluster;
 mod denials;
+mod hidden_tls;
 mod ingress_ports;
 mod message;
 mod unreachable;

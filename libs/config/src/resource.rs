@@ -36,8 +36,9 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 pub use error::ObjectError;
 pub use parse::{
-    Document, IgnoredField, PodTemplate, Source, Undecodable, decode, is_unread_mesh_field, parse_changed_documents,
-    parse_documents, parse_documents_unvalidated, policy_documents, read_documents, recover_policies, supported_kinds,
+    Document, IgnoredField, PodTemplate, Source, Undecodable, decode, is_guard_kind, is_unread_mesh_field,
+    parse_changed_documents, parse_documents, parse_documents_unvalidated, policy_documents, read_documents,
+    recover_policies, supported_kinds,
 };
 pub(crate) use parse::{copies, near_misses};
 pub use parsed_file::{Files, ParsedFile};

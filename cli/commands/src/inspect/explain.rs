@@ -7,7 +7,7 @@ use http::{Method, Uri};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::ExplainArgs;
 use isthmus_config::explain::{Call, Explanation, check_destinations, explain};
-use isthmus_output::{stdout, table};
+use isthmus_output::{stderr, stdout, table};
 
 use super::proxy_view;
 use crate::diagnostics::components::in_time;
@@ -40,11 +40,22 @@ pub async fn run(target: impl FnOnce() -> Result<MeshTarget>, args: &ExplainArgs
 
 /// Asks the caller's proxy for the route, and the control plane of each cluster on it for workloads and policies.
 async fn in_mesh(target: &MeshTarget, args: &ExplainArgs, call: &Call) -> Result<Explanation> {
-    let caller = proxy_view::of_workload(target, args.from.as_deref(), &args.source).await?;
+    let mut caller = proxy_view::of_workload(target, args.from.as_deref(), &args.source).await?;
+    let mut views = BTreeMap::new();
+    if caller.depends_on_mode() {
+        let view = in_time(proxy_view::of_cluster(target, caller.cluster())).await;
+        match &view {
+            Ok(cluster) => caller.read_mode_from(cluster),
+            Err(error) => {
+                stderr::write_line(format_args!("the caller's mode is unknown, so it counts as a sidecar: {error:#}"))
+            }
+        }
+        views.insert(caller.cluster().to_owned(), view);
+    }
     let explanation = explain(&caller, call);
     let endpoints = explanation.destinations.iter().flat_map(|share| &share.endpoints);
-    let reached: BTreeSet<_> = endpoints.filter(|(_, count)| **count > 0).map(|(cluster, _)| cluster).collect();
-    let mut views = BTreeMap::new();
+    let mut reached: BTreeSet<_> = endpoints.filter(|(_, count)| **count > 0).map(|(cluster, _)| cluster).collect();
+    reached.retain(|cluster| !views.contains_key(*cluster));
     for cluster in reached {
         views.insert(cluster.clone(), in_time(proxy_view::of_cluster(target, cluster)).await);
     }

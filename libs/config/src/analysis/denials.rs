@@ -2,9 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_mesh::{model::Resource, name::InvalidName};
+use isthmus_mesh::{
+    model::{Resource, proxy::Proxy},
+    name::InvalidName,
+};
 
-use super::{Contents, InputFile, Message, cluster};
+use super::{Contents, InputFile, Message, cluster, hidden_tls};
 use crate::{
     compile::{
         Compiled, PodDetails, RootNamespaces, Workload, authorization::is_dry_run,
@@ -33,6 +36,8 @@ pub struct RunningPod {
     pub labels: BTreeMap<String, String>,
     /// True if the proxy of its node serves it.
     pub is_ambient: bool,
+    /// True if it serves Gateways.
+    pub is_ingress: bool,
 }
 
 /// The result of [`denials`].
@@ -68,6 +73,7 @@ pub fn denials(files: &[InputFile], pods: &[RunningPod]) -> Result<Denials, Inva
     // A file that cannot be opened may have any policy, and an invalid export admits no cluster.
     let others = contents.errors.iter().filter(|error| error.line == 0 || error.object.starts_with("ServiceExport "));
     messages.extend(others.filter(|error| !denies(error)).cloned());
+    messages.extend(hidden_tls::find(&analysis.compiled, pods.iter().map(RunningPod::proxy)));
     Ok(Denials { messages, scripts: scripts(&analysis.compiled, pods) })
 }
 
@@ -89,6 +95,11 @@ fn scripts(compiled: &Compiled, pods: &[RunningPod]) -> BTreeMap<usize, String> 
 }
 
 impl RunningPod {
+    fn proxy(&self) -> Proxy {
+        let ingress_ports = self.is_ingress.then(BTreeMap::new);
+        Proxy { namespace: self.namespace.clone(), labels: self.labels.clone(), ingress_ports, ..Proxy::default() }
+    }
+
     fn has(&self, labels: &BTreeMap<String, String>) -> bool {
         labels.iter().all(|(name, value)| self.labels.get(name) == Some(value))
     }

@@ -165,7 +165,7 @@ impl Scope {
         outdated: &Outdated<'_>,
         gateways: &OwnGateways,
     ) -> bool {
-        let resolve = |located: &_| Resolved::new(located, name.is_none(), lookup);
+        let resolve = |located: &_| Resolved::new(located, name.is_none(), lookup, gateways);
         let mut is_changed = sources.iter().map(Arc::as_ptr).ne(self.sources.iter().map(Arc::as_ptr));
         if is_changed {
             let mut objects: Vec<_> = sources.iter().flat_map(|policies| policies.values()).collect();

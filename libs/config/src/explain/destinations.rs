@@ -3,18 +3,25 @@
 use isthmus_mesh::{
     model::{
         Endpoint,
+        filter::Direction,
         ingress::is_own_ingress,
         port_protocol,
         security::{MtlsMode, waypoint::Called},
     },
-    request::authorization::{self, AddressDoubts, CallingProxy, Doubt},
+    request::{
+        authorization::{self, AddressDoubts, CallingProxy, Doubt},
+        filter::{self, RouteId},
+        route::{RouteTable, Source},
+    },
     statement::Protocol,
 };
 
 use super::{
     access::{Arrival, Check},
+    call::Call,
     describe,
     explanation::{Explanation, Share},
+    filters,
     step::Step,
     view::ProxyView,
 };
@@ -77,19 +84,21 @@ impl Hop<'_> {
         let is_in_subset = |one: &Endpoint| labels.iter().all(|(name, value)| one.labels.get(name) == Some(value));
         let reached = known.local.iter().filter(|one| one.has_sidecar() && one.state.is_usable() && is_in_subset(one));
         let reached = reached.filter(|one| pod.as_ref().is_none_or(|id| *id == one.id));
-        reached.map(|endpoint| self.check(endpoint, call.scheme == "http" && !is_opaque)).collect()
+        let routes = RouteTable::new(known.service.routes.clone());
+        reached.map(|endpoint| self.check(endpoint, &routes, call.scheme == "http" && !is_opaque)).collect()
     }
 
     fn is_local(&self) -> bool {
         self.caller.cluster() == self.view.cluster()
     }
 
-    fn check(&self, endpoint: &Endpoint, is_http: bool) -> Result<Check, String> {
+    fn check(&self, endpoint: &Endpoint, routes: &RouteTable, is_http: bool) -> Result<Check, String> {
         let identity = self.caller.identity().ok_or("the caller's proxy does not tell its identity; restart it")?;
         let Share { service, port, .. } = self.share;
-        let port = self.caller.service(service).and_then(|known| known.service.target_of_added(*port)).unwrap_or(*port);
-        let called = Called { service, port: Some(port) };
-        let port = endpoint.targets.get(&port).copied().unwrap_or(port);
+        let service_port =
+            self.caller.service(service).and_then(|known| known.service.target_of_added(*port)).unwrap_or(*port);
+        let called = Called { service, port: Some(service_port) };
+        let port = endpoint.targets.get(&service_port).copied().unwrap_or(service_port);
         let applied =
             self.view.policies(endpoint.identity.namespace(), &endpoint.labels).for_call(Some(port), Some(called));
         let mtls = applied.mtls(Some(port));
@@ -117,8 +126,48 @@ impl Hop<'_> {
         check.step("workload", String::new(), format!("{} on port {port}", if is_http { "HTTP" } else { "TCP" }));
         let caller = connection.peer.map_or_else(|| "has no identity".into(), |peer| format!("is {peer}"));
         check.step("mtls", describe::peer_authentication(mtls), format!("{}; the caller {caller}", mtls.mode));
-        Arrival { view: self.view, applied: &applied, connection, is_http }
-            .check(&mut self.share.call.clone(), &mut check);
+        let mut call = self.share.call.clone();
+        Arrival { view: self.view, applied: &applied, connection, is_http }.check(&mut call, &mut check);
+        if is_http
+            && check.access.allowed
+            && let Some((guard, reason)) = self.unusable_guard(endpoint, routes, service_port, &connection, &call)
+        {
+            check.access.allowed = false;
+            check.access.rule = Some(guard.into());
+            check.step("denied", guard.into(), reason.into());
+        }
         Ok(check)
+    }
+
+    /// Returns the guard in whose place an endpoint denies a request, and the reason.
+    fn unusable_guard(
+        &self,
+        endpoint: &Endpoint,
+        routes: &RouteTable,
+        port: u16,
+        connection: &authorization::Call<'_>,
+        call: &Call,
+    ) -> Option<(&str, &'static str)> {
+        let workload = Source { namespace: endpoint.identity.namespace(), labels: &endpoint.labels };
+        let host = self.share.service.cluster_host();
+        let arrival = filter::Arrival {
+            direction: Direction::Inbound,
+            service: Some(&host),
+            scheme: "http",
+            port,
+            target_port: connection.port,
+            caller: connection.peer,
+            client: connection.remote_ip,
+            gateway: None,
+        };
+        let head = call.head(port, workload);
+        let (name, origin) = match routes.find(&head) {
+            Some(matched) => (matched.name(), matched.route.origin.as_str()),
+            None => ("default".into(), ""),
+        };
+        let route = RouteId { name: &name, origin, table: "" };
+        let request = filter::Call { head, arrival, route };
+        let all = self.view.filters(workload, self.view.has_ambient_pod(endpoint.address.ip()));
+        filters::denial(&filters::matching(all, &request))
     }
 }

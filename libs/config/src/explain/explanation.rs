@@ -132,6 +132,9 @@ impl<'a> Explainer<'a> {
             RouteId { name, origin, table: "" },
         );
         all.iter().for_each(|filter| self.step("filter", &filter.origin, filters::describe(&filter.action)));
+        if let Some((guard, reason)) = filters::denial(&all) {
+            self.fail(guard, reason.into());
+        }
         !all.iter().any(|filter| matches!(filter.action, Action::Respond(_)))
     }
 

@@ -1,10 +1,7 @@
 //! The rate limits and other filters of a proxy that apply to a request.
 
 use isthmus_mesh::{
-    model::{
-        Resource,
-        filter::{Action, Direction, Filter, Filters},
-    },
+    model::filter::{Action, Direction, Filter},
     request::{
         filter::{Arrival, Call, RouteId},
         route::RequestHead,
@@ -24,17 +21,34 @@ pub(super) fn applicable<'a>(
     let direction = if service.is_some() { Direction::Outbound } else { Direction::Ingress };
     let RequestHead { scheme, port, source, .. } = head;
     let arrival = Arrival { direction, service, scheme, port, target_port: port, caller: None, client: None, gateway };
-    let of_namespace = |namespace| match view.resource(&Filters::key(namespace)) {
-        Some(Resource::Filters(all)) => all.current().collect(),
-        _ => vec![],
-    };
-    let applies = |filter: &&Filter| {
-        filter.directions.contains(&direction)
+    matching(view.filters(source, view.is_ambient), &Call { head, arrival, route })
+}
+
+/// Returns those of a proxy's filters that see a request.
+pub(super) fn matching<'a>(mut filters: Vec<&'a Filter>, call: &Call<'_>) -> Vec<&'a Filter> {
+    filters.retain(|filter| {
+        filter.directions.contains(&call.arrival.direction)
             && !filter.action.is_of_connections()
-            && filter.labels.iter().all(|(name, value)| source.labels.get(name) == Some(value))
-            && Call { head, arrival, route }.meets(&filter.conditions)
-    };
-    [None, Some(source.namespace)].into_iter().flat_map(of_namespace).filter(applies).collect()
+            && call.meets(&filter.conditions)
+    });
+    filters
+}
+
+/// Returns the origin and the reason if a filter denies in the place of a guard.
+pub(super) fn denial<'a>(filters: &[&'a Filter]) -> Option<(&'a str, &'static str)> {
+    filters.iter().copied().find_map(|filter| {
+        let reason = match &filter.action {
+            Action::Respond(_) if filter.is_fallback => {
+                "403: a guarding script does not run in ambient mode; give the pod a sidecar, or move the object to a root \
+                 namespace"
+            }
+            action if *action == Action::deny_for_invalid_guard() => {
+                "403: a guard cannot be used; `isthmus config` says what to correct"
+            }
+            _ => return None,
+        };
+        Some((filter.origin.as_str(), reason))
+    })
 }
 
 pub(super) fn describe(action: &Action) -> String {

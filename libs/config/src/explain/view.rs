@@ -1,7 +1,7 @@
 //! The services and Gateways that one proxy knows, with the routing for its namespace and labels.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     sync::{Arc, OnceLock},
 };
@@ -10,8 +10,9 @@ use isthmus_mesh::{
     clusterset_ip,
     mcs::PortProtocol,
     model::{
-        ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Import, Resource, Service, SidecarScope, Sidecars,
-        SpillRules, TrafficPolicy, WeightedDestination, caller_routing_key,
+        ALL_CALLERS, Endpoint, Failover, Group, HostDefinition, Import, NodePod, Resource, Service, SidecarScope,
+        Sidecars, SpillRules, TrafficPolicy, WeightedDestination, caller_routing_key,
+        filter::{Filter, Filters},
         ingress::{Ingress, Settings},
         proxy::Proxy,
         security::{Applied, Security},
@@ -109,6 +110,9 @@ pub struct ProxyView {
     gateways: Vec<Ingress>,
     /// The index of ServiceEntries. Proxies with the same namespace and Sidecar object can share it.
     pub(crate) external_hosts: Arc<OnceLock<ExternalHosts>>,
+    /// True if it is the proxy of a node, which serves a pod in ambient mode.
+    pub(super) is_ambient: bool,
+    ambient_addresses: OnceLock<BTreeSet<IpAddr>>,
 }
 
 impl ProxyView {
@@ -126,7 +130,49 @@ impl ProxyView {
         });
         let mut gateways = if proxy.ingress_ports.is_some() { whole_gateways(&resources) } else { vec![] };
         gateways.retain(|gateway| gateway.selects(&proxy.namespace, &proxy.labels));
-        Self { proxy, scope, resources, gateways, external_hosts: Arc::default() }
+        Self {
+            proxy,
+            scope,
+            resources,
+            gateways,
+            external_hosts: Arc::default(),
+            is_ambient: false,
+            ambient_addresses: OnceLock::new(),
+        }
+    }
+
+    /// Returns true if it would have other filters in ambient mode. Then it needs [`Self::read_mode_from`].
+    #[must_use]
+    pub fn depends_on_mode(&self) -> bool {
+        self.proxy.ingress_ports.is_none() && self.filters(self.source(), true) != self.filters(self.source(), false)
+    }
+
+    /// Finds out from the resources of its whole cluster whether its pod is in ambient mode.
+    pub fn read_mode_from(&mut self, cluster: &Self) {
+        self.is_ambient = self.proxy.address.is_some_and(|address| cluster.has_ambient_pod(address));
+    }
+
+    pub(super) fn has_ambient_pod(&self, address: IpAddr) -> bool {
+        let addresses = self.ambient_addresses.get_or_init(|| {
+            let pods = self.resources.with_prefix(NodePod::KEY_PREFIX).filter_map(|(_, resource)| match &**resource {
+                Resource::NodePod(pod) => pod.ambient(),
+                _ => None,
+            });
+            pods.flat_map(|pod| &pod.addresses).copied().collect()
+        });
+        addresses.contains(&address)
+    }
+
+    /// Returns the filters that the proxy of a workload runs.
+    pub(crate) fn filters(&self, workload: Source<'_>, is_ambient: bool) -> Vec<&Filter> {
+        let of_namespace = |namespace| match self.resource(&Filters::key(namespace)) {
+            Some(Resource::Filters(all)) if is_ambient => all.for_shared_process(),
+            Some(Resource::Filters(all)) => all.current().collect(),
+            _ => vec![],
+        };
+        let selects =
+            |filter: &&Filter| filter.labels.iter().all(|(name, value)| workload.labels.get(name) == Some(value));
+        [None, Some(workload.namespace)].into_iter().flat_map(of_namespace).filter(selects).collect()
     }
 
     pub(crate) fn resource(&self, key: &str) -> Option<&Resource> {
@@ -137,7 +183,9 @@ impl ProxyView {
         Source { namespace: &self.proxy.namespace, labels: &self.proxy.labels }
     }
 
-    pub(super) fn cluster(&self) -> &str {
+    /// Returns the name of its cluster.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
         if let Some(Resource::Mesh(mesh)) = self.resource("mesh") { mesh.cluster.as_str() } else { "local" }
     }
 

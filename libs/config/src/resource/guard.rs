@@ -25,6 +25,8 @@ pub(crate) struct Guard {
     pub(crate) requests: Vec<Requests>,
     /// The workloads that accept no connection without it.
     pub(crate) connections: Option<Selection>,
+    /// True if these include all ingresses of its scope. Only the compiler knows their labels.
+    pub(crate) closes_ingresses: bool,
 }
 
 // A stand-in has no floating-point number.
@@ -67,7 +69,7 @@ pub(crate) mod consequence {
 
 impl Guard {
     pub(crate) fn new(body: Body, selection: &Selection) -> Self {
-        Self { body, selection: selection.clone(), requests: vec![], connections: None }
+        Self { body, selection: selection.clone(), requests: vec![], connections: None, closes_ingresses: false }
     }
 }
 

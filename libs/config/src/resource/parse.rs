@@ -61,6 +61,12 @@ pub fn supported_kinds() -> Vec<(&'static str, &'static str)> {
     kinds::supported()
 }
 
+/// Returns true if objects of this API group and kind may be guards.
+#[must_use]
+pub fn is_guard_kind(group: &str, kind: &str) -> bool {
+    guards::KINDS.iter().any(|(name, own_group, _)| *name == kind && *own_group == group)
+}
+
 /// Reads all documents of a file, also those that the mesh passes over. Objects without a namespace get `namespace`.
 pub fn read_documents(file: &str, text: &str, namespace: &str) -> impl Iterator<Item = Document> {
     read_all(file, text, namespace).map(|document| document.validated(file))

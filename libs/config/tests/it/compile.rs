@@ -3,6 +3,7 @@
 mod analysis;
 mod authorization;
 mod clusters;
+mod denials;
 mod destination_rules;
 mod drained_zones;
 mod egress;

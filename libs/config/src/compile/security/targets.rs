@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{
     model::{
-        ingress::INGRESS_ACCOUNT,
+        ingress::{INGRESS_ACCOUNT, OwnGateways, SHARED_NAMESPACES},
         security::{Target, waypoint::has_reserved_label},
     },
     name::{SYSTEM_NAMESPACE, ServiceName},
@@ -16,7 +16,9 @@ use crate::{
         Workload,
         finding::{Finding, Kind},
         gateway_api::status::{GATEWAY_LABEL, Status, StatusMap},
-        inputs::{gateway_names, local_objects::LocalObjects, located::Located, workloads::Workloads},
+        inputs::{
+            gateway_names, local_objects::LocalObjects, located::Located, named::ISTIO_GATEWAY, workloads::Workloads,
+        },
         service::compiled_service::Services,
         waypoints::{Subject, Waypoints, selector_of},
     },
@@ -56,7 +58,7 @@ pub(crate) struct Lookup<'a> {
 type Found = Result<Vec<Target>, (Kind, String)>;
 
 impl Resolved {
-    pub(super) fn new(located: &Located, is_root: bool, lookup: &Lookup<'_>) -> Self {
+    pub(super) fn new(located: &Located, is_root: bool, lookup: &Lookup<'_>, own_gateways: &OwnGateways) -> Self {
         let selection = match &located.object.body {
             Body::Security(spec) => spec.selection(),
             _ => Selection::default(),
@@ -92,10 +94,14 @@ impl Resolved {
         if !has_references || !labels.is_empty() {
             targets.push(Target { labels, ..Target::default() });
         }
+        let closes_ingresses = located.object.guard().is_some_and(|guard| guard.closes_ingresses);
+        if closes_ingresses {
+            targets.extend(lookup.ingresses((!is_root).then(|| located.namespace()), own_gateways));
+        }
         // No workload has such a label, and a proxy would take it for a binding to a waypoint.
         targets.retain(|target| !has_reserved_label(&target.labels));
         targets.dedup();
-        Self { located: located.clone(), has_references, targets, findings }
+        Self { located: located.clone(), has_references: has_references || closes_ingresses, targets, findings }
     }
 
     /// Returns true if a target selects a workload of the policy's scope.
@@ -141,6 +147,32 @@ impl Lookup<'_> {
         // On Kubernetes these proxies are among the workloads.
         let mut of_files = own.filter(|one| !one.is_from_api_server() && waypoint::spec_of(&one.object).is_none());
         std::iter::once(Target::default()).chain(of_files.find_map(|gateway| self.proxies_of(gateway))).collect()
+    }
+
+    /// Returns the mesh's own gateways and the proxies of all Gateways, in one namespace or in all.
+    fn ingresses(&self, scope: Option<&str>, own_gateways: &OwnGateways) -> BTreeSet<Target> {
+        let target = |namespace: &str, labels: &BTreeMap<String, String>| Target {
+            namespace: Some(namespace.into()),
+            labels: labels.clone(),
+            ..Target::default()
+        };
+        let mut targets: BTreeSet<_> = own_gateways.iter().map(|own| target(own.namespace, &own.labels)).collect();
+        let named = self.objects.named();
+        let gateways: Vec<_> = match scope.filter(|namespace| !SHARED_NAMESPACES.contains(namespace)) {
+            Some(own) => named.of_kind(ISTIO_GATEWAY, own).chain(named.of_kind("Gateway", own)).collect(),
+            None => named.all_of_kind(ISTIO_GATEWAY).chain(named.all_of_kind("Gateway")).collect(),
+        };
+        for gateway in gateways {
+            if let Body::Gateway(spec) = &gateway.object.body {
+                targets.insert(target(gateway.namespace(), &spec.selector));
+                targets.extend(SHARED_NAMESPACES.map(|namespace| target(namespace, &spec.selector)));
+            } else if waypoint::spec_of(&gateway.object).is_none() {
+                targets.extend(self.proxies_of(gateway));
+            }
+        }
+        // A target without labels would close all sidecars too.
+        targets.retain(|one| !one.labels.is_empty() && (scope.is_none() || one.namespace.as_deref() == scope));
+        targets
     }
 
     /// Returns `None` if the object is not bound to a waypoint.

@@ -56,6 +56,7 @@ pub(super) fn envoy_filter(selection: &Selection, fields: Fields<'_>) -> Option<
         // A policy has no context, so without labels it would close the sidecars too.
         if workloads == Selection::default() && guarding.iter().all(|part| part.sets("context", "GATEWAY")) {
             workloads.selector.match_labels.insert("istio".into(), INGRESS_ACCOUNT.into());
+            guard.closes_ingresses = true;
         }
         guard.connections = Some(workloads);
     }

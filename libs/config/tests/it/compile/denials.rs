@@ -1,0 +1,109 @@
+//! Where a guard that cannot be used denies, and what an explanation and an upgrade say about it.
+
+use std::sync::Arc;
+
+use isthmus_config::{
+    analysis::{InputFile, RunningPod, denials},
+    compile::{Compilation, Compiled},
+    explain::{ProxyView, check_destinations, explain},
+};
+use isthmus_mesh::model::{
+    NodePod, Resource,
+    node_pod::{AmbientPod, Gate, Mode},
+    proxy::Proxy,
+    security::Applied,
+};
+
+use super::{
+    explain::{get, steps},
+    support::{Cluster, with_details, yaml},
+};
+
+fn is_closed(compiled: &Compiled, namespace: &str, app: &str) -> bool {
+    let resources = compiled.resources.values().filter_map(|resource| match &**resource {
+        Resource::Security(security) if security.concerns(namespace) => Some(&**security),
+        _ => None,
+    });
+    let labels = [("app".into(), app.into())].into();
+    Applied::new(resources, namespace, &labels).authorization(Some(5432)).any(|policy| policy.invalid)
+}
+
+#[test]
+fn a_refused_network_filter_for_gateways_closes_the_ingresses_of_its_scope_and_no_sidecar() {
+    let guard = "spec: {configPatches: [{applyTo: NETWORK_FILTER, match: {context: GATEWAY}, \
+                 patch: {operation: INSERT_FIRST, value: {name: envoy.filters.network.rbac}}}]}";
+    let gateway =
+        "spec: {selector: {app: edge}, servers: [{port: {number: 5432, name: a, protocol: TCP}, hosts: ['*']}]}";
+    let gateway = format!(
+        "{{apiVersion: networking.istio.io/v1, kind: Gateway, metadata: {{name: a, namespace: shop}}, {gateway}}}"
+    );
+    for (namespace, expected) in [("istio-system", [true, true]), ("shop", [true, false]), ("other", [false, false])] {
+        let mut cluster = Cluster::new("east", &[&yaml(&format!("EnvoyFilter {namespace}/a"), "", guard)], &[]);
+        let before = cluster.compile_next(Compilation::default());
+        cluster.add_file(&gateway);
+        let after = cluster.compile_next(before);
+        assert_eq!(["shop", "istio-ingress"].map(|at| is_closed(&after.compiled, at, "edge")), expected, "{namespace}");
+        assert!(!is_closed(&after.compiled, "shop", "cart"));
+    }
+}
+
+#[test]
+fn an_authorizer_with_hidden_tls_is_a_denial_for_the_pods_that_ask_it() {
+    let provider = "{name: own, envoyExtAuthzHttp: {service: auth.example.com, port: 80}}";
+    let config = format!(
+        "{{apiVersion: install.istio.io/v1alpha1, kind: IstioOperator, spec: {{meshConfig: {{extensionProviders: [{provider}]}}}}}}"
+    );
+    let entry = "hosts: [auth.example.com], resolution: DNS, ports: [{number: 80, name: http, protocol: HTTP}]";
+    for (namespace, entry_to, rule_to, mode, expected) in [
+        ("shop", "*", ".", "SIMPLE", 1),
+        ("shop", ".", ".", "SIMPLE", 1),
+        ("shop", "*", "*", "SIMPLE", 0),
+        ("shop", "*", ".", "DISABLE", 0),
+        ("other", "*", ".", "SIMPLE", 0),
+    ] {
+        let rule = format!("host: auth.example.com, trafficPolicy: {{tls: {{mode: {mode}}}}}");
+        let objects = [
+            config.clone(),
+            yaml("AuthorizationPolicy shop/a", "", "spec: {action: CUSTOM, provider: {name: own}, rules: [{}]}"),
+            yaml("ServiceEntry auth/a", "", &format!("spec: {{{entry}, exportTo: ['{entry_to}']}}")),
+            yaml("DestinationRule auth/a", "", &format!("spec: {{{rule}, exportTo: ['{rule_to}']}}")),
+        ];
+        let file = InputFile { name: "a".into(), text: Ok(objects.join("\n---\n")), is_found: false };
+        let mut pod = RunningPod::default();
+        pod.namespace = namespace.into();
+        let messages = denials(&[file], &[pod]).unwrap().messages;
+        assert_eq!(messages.len(), expected, "{namespace} {entry_to} {rule_to} {mode}: {messages:?}");
+    }
+}
+
+#[test]
+fn the_denial_for_a_script_is_explained_at_an_ambient_caller_and_destination() {
+    let script = "spec: {lua: {inlineCode: 'function envoy_on_request(r) r:respond({}) end'}}";
+    let compiled = with_details(&[yaml("TrafficExtension bookinfo/a", "", script)]);
+    for (ambient, expected) in [("127.0.0.1", Some("denied")), ("127.0.0.2", Some("failure")), ("127.0.0.3", None)] {
+        let details = AmbientPod { addresses: vec![ambient.parse().unwrap()], ..AmbientPod::default() };
+        let pod = NodePod {
+            node: "a".into(),
+            uid: "a".into(),
+            namespace: "bookinfo".into(),
+            name: "a".into(),
+            gate: Gate::default(),
+            mode: Mode::Ambient(details.into()),
+        };
+        let resources = || compiled.resources.values().cloned();
+        let cluster = ProxyView::new(Proxy::default(), resources().chain([Arc::new(Resource::NodePod(pod.into()))]));
+        let proxy = Proxy {
+            namespace: "bookinfo".into(),
+            service_account: "web".into(),
+            address: "127.0.0.2".parse().ok(),
+            ..Proxy::default()
+        };
+        let mut caller = ProxyView::new(proxy, resources());
+        assert!(caller.depends_on_mode());
+        caller.read_mode_from(&cluster);
+        let explanation = check_destinations(explain(&caller, &get("details", 9080, "/")), &caller, |_| Ok(&cluster));
+        let denial = explanation.steps.iter().find(|step| step.detail.contains("ambient mode"));
+        assert_eq!(denial.map(|step| step.step), expected, "{:?}", steps(&explanation));
+        assert_eq!(explanation.error.is_some(), expected.is_some());
+    }
+}
