@@ -28,5 +28,8 @@ pub(crate) use self::installer::Installer;
 
 /// The name of the plugin: of its file, and of its `type` in the configuration.
 const NAME: &str = "isthmus-cni";
+/// Its name where it wraps the node's other plugins. CRI-O deletes a sandbox with the configuration that made it. After a
+/// rollback, [`NAME`] is the plugin of release 0.4, which would not run the others, so the pod's address would stay taken.
+const WRAPPER_NAME: &str = "isthmus-cni-wrapper";
 /// The versions of the specification that have chains of plugins.
 const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];

@@ -49,7 +49,7 @@ pub fn plugin_finding(pods: &[Value], events: &[Value]) -> Option<Finding> {
     Some(Finding::error("CNI plugin", message).remedy(
         "if the runtime does not find it, set cni.enabled=true and cni.binDir to the path that it names; otherwise set \
          cni.enabled=false, and take the pods without a gate out of ambient mode. \
-         If no agent runs on the node, delete 00-isthmus.conflist and the entry isthmus-cni from \
+         If no agent runs on the node, delete 0-isthmus.json, 00-isthmus.conflist and the entry isthmus-cni from \
          its CNI configuration, such as with `kubectl debug node/NODE`",
     ))
 }

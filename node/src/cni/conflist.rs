@@ -15,7 +15,7 @@ use std::{
 
 use serde_json::{Map, Value, json};
 
-use super::{NAME, VERSIONS};
+use super::{NAME, VERSIONS, WRAPPER_NAME};
 
 /// The extensions of the files that runtimes load.
 const EXTENSIONS: [&str; 3] = ["conf", "conflist", "json"];
@@ -71,7 +71,7 @@ fn add_to_both(directory: &Path, on_node: &Path, entry: &Value, has_held_pods: b
     let present = read_chain(&copy).ok();
     let is_shared = present.iter().chain([&wanted]).flat_map(names).any(|name| READERS_OF_FIRST_FILE.contains(&name));
     // Multus deletes its file while it restarts, and must not find a copy when it is back.
-    let stays_wrapped = has_held_pods && directory.join(WRAPPER).exists();
+    let stays_wrapped = has_held_pods && has_wrapper(directory);
     let can_be_copied = !is_shared && !stays_wrapped && copy < original;
     if has_held_pods && !can_be_copied {
         let is_new = write_own(&directory.join(WRAPPER), &original, &wrapper(&wanted, entry, on_node))?;
@@ -97,6 +97,7 @@ fn wrapper(chain: &Value, entry: &Value, on_node: &Path) -> Value {
     let asked = plugins(chain).filter_map(|plugin| plugin.get("capabilities")?.as_object().cloned()).flatten();
     let capabilities: Map<_, _> = asked.filter(|(_, is_on)| is_on.as_bool() == Some(true)).collect();
     let mut fields = entry.as_object().cloned().unwrap_or_default();
+    fields.insert("type".into(), WRAPPER_NAME.into());
     fields.insert("cniVersion".into(), json!(chain.get("cniVersion")));
     fields.insert("name".into(), json!(chain.get("name")));
     fields.insert("capabilities".into(), capabilities.into());
@@ -126,6 +127,10 @@ pub(super) fn remove(directory: &Path) -> Result<(), ConflistError> {
     let results = paths.map(|path| edit(&path, |plugins| plugins.retain(|one| !is_ours(one))));
     let failures: Vec<_> = results.filter_map(Result::err).collect();
     failures.into_iter().find(|error| !matches!(error, ConflistError::NoChain(_))).map_or(Ok(()), Err)
+}
+
+pub(super) fn has_wrapper(directory: &Path) -> bool {
+    directory.join(WRAPPER).exists()
 }
 
 pub(super) fn remove_wrapper(directory: &Path) -> Result<(), ConflistError> {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::{
-    NAME,
+    NAME, WRAPPER_NAME,
     conflist::{self, ConflistError},
     directories::{self, Directory},
     program, trial,
@@ -181,7 +181,8 @@ impl Installer {
     }
 
     fn try_program(&self) -> Result<(), String> {
-        let plugin = self.locate().bin_dir.join(NAME);
+        let has_wrapper = self.conf_dir().is_ok_and(|directory| conflist::has_wrapper(&directory.path()));
+        let plugin = self.locate().bin_dir.join(if has_wrapper { WRAPPER_NAME } else { NAME });
         let outcome = self.procfs.open_on_host("/").and_then(|root| trial::run(root, &plugin));
         outcome.map_err(|error| format!("{} does not run on the node: {error}", plugin.display()))
     }

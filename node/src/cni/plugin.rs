@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    NAME, VERSIONS,
+    NAME, VERSIONS, WRAPPER_NAME,
     delegation::{Delegation, try_again},
     request::Request,
 };
@@ -24,7 +24,8 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Returns true if the kernel has started this program as the interpreter of the plugin's file.
 #[must_use]
 pub fn is_this_process() -> bool {
-    std::env::args_os().nth(1).map(PathBuf::from).is_some_and(|path| path.is_absolute() && path.ends_with(NAME))
+    let file = std::env::args_os().nth(1).map(PathBuf::from);
+    file.is_some_and(|path| path.is_absolute() && (path.ends_with(NAME) || path.ends_with(WRAPPER_NAME)))
 }
 
 /// The variables with which the runtime calls a plugin.

@@ -12,17 +12,19 @@ use std::{
     path::Path,
 };
 
-use super::NAME;
+use super::{NAME, WRAPPER_NAME};
 
+/// The directory of the copies. An agent of release 0.4 overwrites the files in its parent.
+const HOME: &str = "isthmus-cni.d/v2";
 /// The file that starts the loader. A `#!` line has one argument, and the kernel adds the file's own path as the next. The colon
 /// makes that path a list of directories, whose first has the libraries.
 const STARTER: &str = ":/isthmus-cni-loader";
 /// The name of the copied program.
 const PROGRAM: &str = "isthmus";
 
-/// Copies the program into a directory that the node knows as `on_node`. The plugin's own file is written last.
+/// Copies the program into a directory that the node knows as `on_node`. The plugin's own files are written last.
 pub(super) fn install(bin_dir: &Path, on_node: &Path) -> io::Result<()> {
-    let directory = bin_dir.join(format!("{NAME}.d"));
+    let directory = bin_dir.join(HOME);
     fs::create_dir_all(directory.join(":"))?;
     let maps = fs::read_to_string("/proc/self/maps")?;
     let libraries = libraries(&maps);
@@ -31,15 +33,22 @@ pub(super) fn install(bin_dir: &Path, on_node: &Path) -> io::Result<()> {
     }
     replace(&directory.join(PROGRAM), File::open("/proc/self/exe")?)?;
     let loader = libraries.iter().map(|(name, _)| *name).find(|name| name.starts_with("ld-"));
-    write_scripts(bin_dir, on_node, loader)
+    write_scripts(bin_dir, on_node, loader)?;
+    // The program of release 0.4, if the node has it, only takes up room now.
+    let _ = fs::remove_file(directory.with_file_name(PROGRAM));
+    Ok(())
 }
 
 fn write_scripts(bin_dir: &Path, on_node: &Path, loader: Option<&str>) -> io::Result<()> {
-    let home = format!("{}.d", on_node.join(NAME).display());
-    // A program that is linked statically has no loader.
-    let Some(loader) = loader else { return replace(&bin_dir.join(NAME), format!("#!{home}/{PROGRAM}\n").as_bytes()) };
-    replace(&bin_dir.join(format!("{NAME}.d/{STARTER}")), format!("#!{home}/{loader} --library-path\n").as_bytes())?;
-    replace(&bin_dir.join(NAME), format!("#!{home}/{STARTER} {home}/{PROGRAM}\n").as_bytes())
+    let home = on_node.join(HOME).display().to_string();
+    let script = if let Some(loader) = loader {
+        replace(&bin_dir.join(HOME).join(STARTER), format!("#!{home}/{loader} --library-path\n").as_bytes())?;
+        format!("#!{home}/{STARTER} {home}/{PROGRAM}\n")
+    } else {
+        // A program that is linked statically has no loader.
+        format!("#!{home}/{PROGRAM}\n")
+    };
+    [WRAPPER_NAME, NAME].iter().try_for_each(|name| replace(&bin_dir.join(name), script.as_bytes()))
 }
 
 /// Returns the names and paths of the shared objects in `/proc/self/maps`.
@@ -80,11 +89,14 @@ mod tests {
     #[test]
     fn the_kernel_starts_the_loader_with_the_libraries_and_the_program() {
         let bin_dir = tempfile::tempdir().unwrap();
-        let plugin = bin_dir.path().join(NAME).display().to_string();
-        fs::create_dir_all(format!("{plugin}.d/:")).unwrap();
-        std::os::unix::fs::symlink("/bin/echo", format!("{plugin}.d/echo")).unwrap();
+        let home = bin_dir.path().join(HOME).display().to_string();
+        fs::create_dir_all(format!("{home}/:")).unwrap();
+        std::os::unix::fs::symlink("/bin/echo", format!("{home}/echo")).unwrap();
         write_scripts(bin_dir.path(), bin_dir.path(), Some("echo")).unwrap();
-        let arguments = String::from_utf8(std::process::Command::new(&plugin).output().unwrap().stdout).unwrap();
-        assert_eq!(arguments, format!("--library-path {plugin}.d/:/isthmus-cni-loader {plugin}.d/isthmus {plugin}\n"));
+        for name in [NAME, WRAPPER_NAME] {
+            let plugin = bin_dir.path().join(name).display().to_string();
+            let arguments = String::from_utf8(std::process::Command::new(&plugin).output().unwrap().stdout).unwrap();
+            assert_eq!(arguments, format!("--library-path {home}/:/isthmus-cni-loader {home}/isthmus {plugin}\n"));
+        }
     }
 }

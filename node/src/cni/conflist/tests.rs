@@ -90,7 +90,7 @@ fn held_pods_beside_multus_get_a_wrapper_that_multus_overlooks() {
     assert_eq!([add(true).unwrap(), add(true).unwrap()], [true, false]);
     let wrapper = directory.path().join(WRAPPER);
     let expected =
-        json!({"cniVersion": "0.3.1", "name": "pods", "type": NAME, "capabilities": ports, "wraps": "/net.d"});
+        json!({"cniVersion": "0.3.1", "name": "pods", "type": WRAPPER_NAME, "capabilities": ports, "wraps": "/net.d"});
     assert_eq!(read(&wrapper), expected);
     assert_eq!(other_plugins(directory.path()).unwrap(), [multus]);
     assert!(add(false).is_err() && !wrapper.exists());
