@@ -32,7 +32,12 @@ mesh.yaml: |
     policy: {{ .Values.injection.policy }}
     excludedNamespaces: {{ .Values.injection.excludedNamespaces | toJson }}
     resources: {{ .Values.injection.resources | toJson }}
-    proxy: {{ .Values.injection.proxy | toJson }}
+    {{- /* Helm 4 drops the defaults that are null, and Helm 3 keeps them. */}}
+    {{- $proxy := .Values.injection.proxy }}
+    {{- range $key, $value := .Values.injection.proxy }}
+    {{- if eq (toJson $value) "null" }}{{ $proxy = omit $proxy $key }}{{ end }}
+    {{- end }}
+    proxy: {{ $proxy | toJson }}
 control.yaml: |
   {{- include "isthmus.common" (dict "root" . "enrolled" false) | nindent 2 }}
   kubernetes: {namespace: isthmus-system
