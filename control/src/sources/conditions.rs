@@ -90,7 +90,9 @@ impl ObjectFindings<'_> {
         if !external.is_empty() {
             return condition(false, "InvalidServiceType", join_messages(external));
         }
-        let invalid = self.of_kind(|kind| kind == finding::Kind::Invalid);
+        // Only this condition makes an Event, so it names a missing waypoint where no status has `ResolvedRefs`.
+        let invalid = self
+            .of_kind(|kind| kind == finding::Kind::Invalid || self.has_only_events && kind == finding::Kind::NoGateway);
         if !invalid.is_empty() {
             return condition(true, "PartlyInvalid", format!("{}; the rest of it is active", join_messages(invalid)));
         }

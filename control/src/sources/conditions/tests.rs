@@ -67,6 +67,16 @@ fn a_missing_reference_is_named_and_the_object_is_still_accepted() {
 }
 
 #[test]
+fn a_missing_waypoint_is_in_the_condition_that_makes_an_event() {
+    let diagnostics = [diagnostic(finding::Kind::NoGateway, "", "there is no Gateway shop/waypont")];
+    let with_status = findings(&[], &diagnostics);
+    assert_eq!(with_status.accepted().reason, ACCEPTED);
+    let accepted = ObjectFindings { has_only_events: true, ..with_status }.accepted();
+    assert_eq!(status_and_reason(&accepted), (Some(true), "PartlyInvalid"));
+    assert!(accepted.message.contains("shop/waypont"));
+}
+
+#[test]
 fn an_object_without_any_effect_is_not_accepted() {
     use finding::Kind::{Conflicted, FullyInvalid};
     for (kind, reason) in [(FullyInvalid, "Invalid"), (Conflicted, "Conflicted")] {
