@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import secrets
 import traceback
 from collections.abc import Callable, Iterator
 
@@ -218,6 +219,11 @@ def enable(mesh: Mesh, cluster: Cluster, values: dict[str, str]) -> None:
         set_values(mesh, cluster, {"ambient.enabled": "true"} | values)
     cluster.wait_rollout(SYSTEM, AGENTS)
     wait_for("the earlier generations have ended", lambda: pod_names(cluster, RETIRING_SELECTOR), [])
+
+
+def unused_name(prefix: str) -> str:
+    """Names a namespace for single-active services, because the mesh remembers their active cluster after its deletion."""
+    return f"{prefix}-{secrets.token_hex(3)}"
 
 
 @contextlib.contextmanager

@@ -4,7 +4,7 @@ from guide import contexts
 from kube import Json, eventually, run
 from mesh import Mesh
 
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, with_sidecar
+from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, unused_name, with_sidecar
 from stories.clusterset_setup import export, host, service_of
 from stories.workload_namespace import manifest
 
@@ -14,9 +14,10 @@ PORTS = [{"name": "tcp-peer", "port": 8080}]
 def database_members(mesh: Mesh) -> None:
     """members keep their names and addresses, see no caller on loopback, and are switched over, in both modes"""
     mesh.need_ambient()
+    namespace = unused_name("members")
     with (
-        ambient_namespace(mesh, "members", mesh.last, AMBIENT) as remote,
-        ambient_namespace(mesh, "members", mesh.first, AMBIENT) as own,
+        ambient_namespace(mesh, namespace, mesh.last, AMBIENT) as remote,
+        ambient_namespace(mesh, namespace, mesh.first, AMBIENT) as own,
     ):
         for mode in ["sidecar", "ambient"]:
             for side in [own, remote]:

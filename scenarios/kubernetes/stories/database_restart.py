@@ -4,7 +4,7 @@ from guide import contexts
 from kube import Json, run
 from mesh import SYSTEM, Mesh
 
-from stories.ambient_setup import AmbientNamespace, ambient_namespace
+from stories.ambient_setup import AmbientNamespace, ambient_namespace, unused_name
 from stories.clusterset_setup import export, service_of
 from stories.workload_namespace import PORT, manifest
 
@@ -13,11 +13,12 @@ MEMBER = "statefulset/isthmus-federation"
 
 
 def active_cluster_alone(mesh: Mesh) -> None:
-    """without the federation, a cluster stays active when the pods of control and of its server are replaced"""
+    """with new pods of control and of its server, the active cluster keeps its record, and opens once the federation is back"""
     mesh.need_ambient()
+    namespace = unused_name("alone")
     with (
-        ambient_namespace(mesh, "alone", mesh.first, SIDECARS) as old,
-        ambient_namespace(mesh, "alone", mesh.last, SIDECARS) as own,
+        ambient_namespace(mesh, namespace, mesh.first, SIDECARS) as old,
+        ambient_namespace(mesh, namespace, mesh.last, SIDECARS) as own,
     ):
         cluster = own.cluster
         spec: Json = {"services": {"names": ["echo"]}, "singleActive": {"initialCluster": old.cluster.name}}
@@ -28,7 +29,7 @@ def active_cluster_alone(mesh: Mesh) -> None:
         command = [mesh.isthmus.binary, "switchover", f"echo.{own.name}", "--to", cluster.name]
         with contexts(mesh) as environment:
             run([*command, "--context", old.cluster.name, "--context", cluster.name], environment=environment)
-        expect_answer(own, "the new cluster serves")
+        own.expect("the new cluster serves", lambda: status(own), "200")
         cluster.kubectl("-n", SYSTEM, "scale", MEMBER, "--replicas=0")
         try:
             cluster.kubectl("-n", SYSTEM, "delete", "pods", "-l", "app.kubernetes.io/component=federation")
@@ -37,11 +38,24 @@ def active_cluster_alone(mesh: Mesh) -> None:
             cluster.kubectl("-n", SYSTEM, "delete", "pods", "-l", "app.kubernetes.io/component=control", "--now")
             cluster.wait_rollout(SYSTEM, "deployment/isthmus-control")
             own.start(own.server_node.admissible(own.echo("second")))
-            expect_answer(own, "it serves without the federation")
+            expect_waiting(own)
         finally:
             cluster.kubectl("-n", SYSTEM, "scale", MEMBER, "--replicas=1")
             cluster.wait_rollout(SYSTEM, MEMBER)
+        own.expect("it opens without a command", lambda: status(own), "200")
 
 
-def expect_answer(own: AmbientNamespace, what: str) -> None:
-    own.expect(what, lambda: own.shell(f"curl -s -m 10 -o /dev/null -w '%{{http_code}}' echo:{PORT}/"), "200")
+def expect_waiting(own: AmbientNamespace) -> None:
+    """A cluster cannot tell a restart from a restore, so its record alone does not open the service."""
+
+    def state() -> Json:
+        row = own.mesh.isthmus.rows(own.cluster, "switchover", f"echo.{own.name}")
+        has_remedy = any(f"--to {own.cluster.name} --force" in problem for problem in row["problems"])
+        return {"active": row["record"]["active"], "serving": row["serving"], "has_remedy": has_remedy}
+
+    own.expect("it waits for the other clusters", state, {"active": own.cluster.name, "serving": False, "has_remedy": True})
+    own.expect("its server is closed", lambda: status(own) != "200", True, 0)
+
+
+def status(own: AmbientNamespace) -> str:
+    return own.shell(f"curl -s -m 10 -o /dev/null -w '%{{http_code}}' echo:{PORT}/; true")

@@ -8,7 +8,7 @@ from guide import contexts
 from kube import ROOT, Failed, Json, eventually, run
 from mesh import Mesh
 
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside
+from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside, unused_name
 from stories.clusterset_setup import export, host
 from stories.database_image import database_pod, load_image
 from stories.workload_namespace import WITHOUT_SIDECAR, manifest
@@ -31,9 +31,10 @@ def patroni_ambient(mesh: Mesh) -> None:
 def story(mesh: Mesh, labels: dict[str, str]) -> None:
     mesh.need_ambient()
     load_image()
+    namespace = unused_name("patroni")
     with (
-        ambient_namespace(mesh, "patroni", mesh.last, labels) as new,
-        ambient_namespace(mesh, "patroni", mesh.first, labels) as old,
+        ambient_namespace(mesh, namespace, mesh.last, labels) as new,
+        ambient_namespace(mesh, namespace, mesh.first, labels) as old,
     ):
         sides = [old, new]
         urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://{host(old, 'etcd')}:2379"]
