@@ -209,6 +209,16 @@ VARIANTS: list[Callable[[Mesh], None]] = [
     *pod_networks.STORIES,
 ]
 ISSUERS: list[Callable[[Mesh], None]] = [issuers.issuers]
-REMOVAL: list[Callable[[Mesh], None]] = [foreign_crds.removal_of_fields, false_removal.removal_unproven, *removal.STORIES]
+REMOVAL: list[Callable[[Mesh], None]] = [
+    # This is first, because it begins without ambient mode, which the next stories leave on.
+    removal.removal_rollback,
+    foreign_crds.removal_of_fields,
+    removal.removal_broken_plugin,
+    removal.removal_full_node,
+    false_removal.removal_unproven,
+    removal.removal_uninstall,
+    removal.removal_namespace,
+    removal.removal_prune,
+]
 UPGRADE: list[Callable[[Mesh], None]] = [last_release.upgrade_from_last_release]
 END = install.uninstall

@@ -4,7 +4,7 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import BED
+from kube import BED, eventually
 from mesh import SYSTEM, Mesh
 
 from stories.ambient_setup import AmbientNamespace, outside
@@ -34,7 +34,7 @@ def removal_unproven(mesh: Mesh) -> None:
             own.expect("the plugin holds the pod without a gate", lambda: is_held(own, SERVER), True)
             names = ["kubernetes.default.svc", SERVICE]
             own.expect("DNS denies only that name", lambda: [resolves(own, name) for name in names], [True, False], 180)
-            enough = reports(own) + REPORTS
+            enough = eventually("the gate has a log", lambda: reports(own) + REPORTS)
             own.expect("the gate goes on waiting", lambda: reports(own) >= enough, True, 180)
         own.expect("the pods return with the agent", lambda: own.caller("gated"), f"{own.name}/sa/default", RECOVERY_SECONDS)
 

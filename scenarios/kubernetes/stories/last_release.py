@@ -71,7 +71,7 @@ def install_and_join(mesh: Mesh) -> None:
     for cluster in mesh.clusters:
         cluster.apply(install.volume(cluster, mesh.options.volumes))
     settings = ["--image", mesh.image, *mesh.storage_arguments()]
-    mesh.isthmus(mesh.first, "install", "--set", f"cluster.name={mesh.first.name}", *settings)
+    mesh.isthmus(mesh.first, "install", "--cluster", mesh.first.name, *settings)
     token = eventually("a token", lambda: mesh.isthmus(mesh.first, "token", "create", "--cluster", mesh.second.name))
     mesh.isthmus(mesh.second, "join", "-", *settings, text=token)
 

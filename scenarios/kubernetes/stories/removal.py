@@ -6,7 +6,7 @@ import contextlib
 import json
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 from kube import BED, Failed, eventually, run
 from mesh import SYSTEM, Mesh
@@ -182,13 +182,3 @@ def output(own: AmbientNamespace, command: str) -> str:
         return own.mesh.isthmus(own.cluster, command)
     except Failed as failed:
         return str(failed)
-
-
-STORIES: list[Callable[[Mesh], None]] = [
-    removal_rollback,
-    removal_broken_plugin,
-    removal_full_node,
-    removal_uninstall,
-    removal_namespace,
-    removal_prune,
-]
