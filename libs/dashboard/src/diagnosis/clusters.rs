@@ -26,8 +26,6 @@ pub(super) fn symptoms(state: &State, assessment: &Assessment) -> Vec<Symptom> {
         let by_summary = status.map(|status| &status.member_error);
         let member_error = by_heartbeat.into_iter().chain(by_summary).find(|error| !error.is_empty());
         let verdict = assessment.clusters.get(&member.name).filter(|verdict| verdict.health == Health::Degraded);
-        // A member serves control only once it has joined a mesh, and a cluster without peers needs no member yet.
-        let verdict = verdict.filter(|_| state.membership.members.len() > 1);
         match (member_error, verdict) {
             (Some(error), _) => symptoms.push(stopped_member(name, error)),
             (None, Some(verdict)) => symptoms.push(degraded(name, format!("{name}: {}", verdict.why))),
