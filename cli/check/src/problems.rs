@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use isthmus_access::json::{list_at, text_at};
 use isthmus_kubernetes::coredns::WITHDRAWN;
 use isthmus_mesh::escape::is_special;
+use serde_json::Value;
 
 use super::{finding::Finding, mesh_status::MeshStatus};
 
@@ -24,6 +25,9 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
     // The member is asked too, because control may be down.
     let of_member = member.into_iter().flat_map(|member| list_at(member, "/problems"));
     let of_control = mesh.into_iter().flat_map(|mesh| list_at(mesh, "/summary/problems"));
+    let awaits_join = member.is_some_and(|member| {
+        member.get("joined") == Some(&Value::Bool(false)) && list_at(member, "/problems").is_empty()
+    });
     let mut seen = BTreeSet::new();
     let mut findings = vec![];
     for problem in of_member.chain(of_control) {
@@ -50,7 +54,9 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             // The checks of the mesh name these with more detail.
             "noPath" | "noQuorum" => continue,
             // The check of the cluster's DNS says the same.
-            "degraded" if is_local && text_at(problem, "/text").ends_with(WITHDRAWN) => continue,
+            "degraded" if is_local && text_at(problem, "/text") == format!("{cluster}: {WITHDRAWN}") => continue,
+            // A member serves control only once it has joined a mesh, and the check of the federation says how to join.
+            "degraded" if is_local && awaits_join => continue,
             _ if !service.is_empty() => ("Services", false),
             _ => ("Mesh", false),
         };
@@ -101,6 +107,18 @@ mod tests {
         let severities: Vec<_> = findings(&status, false).iter().map(|finding| finding.severity).collect();
         assert_eq!(severities, [Error, Warning, Warning, Warning, Error, Warning, Warning, Warning]);
         assert_eq!(findings(&status, true).len(), 7);
+    }
+
+    #[test]
+    fn a_cluster_is_not_degraded_by_waiting_for_its_join() {
+        for (joined, count) in [(false, 0), (true, 1)] {
+            let status = MeshStatus {
+                member: Some(json!({ "cluster": "east", "joined": joined })),
+                mesh: Some(json!({ "summary": { "problems": [{ "kind": "degraded", "cluster": "east" }] } })),
+                ..MeshStatus::default()
+            };
+            assert_eq!(findings(&status, false).len(), count);
+        }
     }
 
     #[test]

@@ -173,7 +173,8 @@ impl Diagnosis {
             if now_ms - since_ms < symptom.must_last_ms {
                 continue;
             }
-            let problem = problems.entry(symptom.subject.clone()).or_insert_with(|| symptom.to_problem(since_ms));
+            let entry = problems.entry(symptom.subject.clone()).and_modify(|problem| symptom.add_cause_to(problem));
+            let problem = entry.or_insert_with(|| symptom.to_problem(since_ms));
             problem.since_ms = problem.since_ms.min(since_ms);
             if let Some(headline) = symptom.headline {
                 headlines.entry(symptom.subject).or_insert(headline);

@@ -47,7 +47,7 @@ async fn in_mesh(target: &MeshTarget, args: &ExplainArgs, call: &Call) -> Result
         match &view {
             Ok(cluster) => caller.read_mode_from(cluster),
             Err(error) => {
-                stderr::write_line(format_args!("the caller's mode is unknown, so it counts as a sidecar: {error:#}"))
+                stderr::write_line(format_args!("the caller's mode is unknown, so it counts as a sidecar: {error:#}"));
             }
         }
         views.insert(caller.cluster().to_owned(), view);

@@ -96,4 +96,29 @@ impl Symptom {
             None => problem,
         }
     }
+
+    /// A cluster can be degraded for unrelated causes, and the first must not hide those that it reports itself.
+    pub(super) fn add_cause_to(&self, problem: &mut Problem) {
+        let is_own_cause = self.subject.kind == ProblemKind::Degraded && self.observer == self.subject.cluster;
+        if is_own_cause && !problem.text.contains(&self.text) {
+            problem.text = clip(&format!("{}; {}", problem.text, self.text), MAX_TEXT);
+            problem.remedy = clip(&format!("{}; {}", problem.remedy, self.remedy), MAX_TEXT);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_degraded_cluster_adds_each_of_its_own_causes_once() {
+        let degraded = |text: &str| Symptom::new(ProblemKind::Degraded, text.into()).cluster("east");
+        let mut problem = degraded("no member").remedy("start it").to_problem(0);
+        for (observer, text) in [("east", "no DNS"), ("east", "no DNS"), ("west", "hearsay")] {
+            degraded(text).remedy("update it").seen_from(observer).add_cause_to(&mut problem);
+        }
+        assert_eq!(problem.text, "no member; no DNS");
+        assert_eq!(problem.remedy, "start it; update it");
+    }
 }
