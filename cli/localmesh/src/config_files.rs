@@ -16,7 +16,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use isthmus_ca::{
-    CaError, PluginCa,
+    Ca, CaError, PluginCa,
     enrol::{self, EnrolmentRequest},
 };
 use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
@@ -112,10 +112,13 @@ pub(crate) fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateD
 
 fn mint(ca_dir: &Path, cacerts: &Path, request: &EnrolmentRequest<'_>) -> Result<Enrolment, CaError> {
     let now = SystemTime::now();
-    // If the CA has expired while the machine was off, control signs with its successor without an announcement.
-    if PluginCa::load(ca_dir, &request.trust_domain, now).is_err()
-        && let Ok(successor) = PluginCa::read_dir(cacerts, &request.trust_domain, now)
-    {
+    // Without a signer, control takes the CA in `cacerts` without an announcement, so no root must be created here.
+    let lacks_signer = match PluginCa::load(ca_dir, &request.trust_domain, now) {
+        Ok(stored) => stored.is_none() && !Ca::exists_in(ca_dir),
+        // It may have expired while the machine was off.
+        Err(_) => true,
+    };
+    if lacks_signer && let Ok(successor) = PluginCa::read_dir(cacerts, &request.trust_domain, now) {
         return enrol::mint_with_plugin(ca_dir, &successor, request);
     }
     enrol::mint(ca_dir, request)
@@ -145,6 +148,26 @@ fn write_examples(cluster: &ClusterPlan, dir: &Path) -> Result<()> {
 mod tests {
     use super::*;
     use crate::plan::bookinfo;
+
+    #[test]
+    fn a_new_cluster_with_a_ca_in_cacerts_gets_no_root_of_its_own() {
+        let dir = tempfile::tempdir().unwrap();
+        let plan = bookinfo::plan(2, 1).unwrap();
+        let state = StateDir::new(dir.path()).unwrap();
+        let cacerts = state.cacerts_dir(&plan.clusters[0].name);
+        fs::create_dir_all(&cacerts).unwrap();
+        let script = "
+            ca='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -addext keyUsage=keyCertSign'
+            $ca -subj /CN=root -keyout root-key.pem -out root-cert.pem
+            $ca -subj /CN=us-east -CA root-cert.pem -CAkey root-key.pem -keyout ca-key.pem -out ca-cert.pem
+            cat ca-cert.pem root-cert.pem > cert-chain.pem";
+        let output = std::process::Command::new("sh").args(["-ec", script]).current_dir(cacerts).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        write(&plan, &state).unwrap();
+        let has_root = |cluster: &ClusterPlan| Ca::exists_in(&state.process_dir(&cluster.name, "control").join("ca"));
+        assert!(!has_root(&plan.clusters[0]));
+        assert!(has_root(&plan.clusters[1]));
+    }
 
     #[test]
     fn all_files_are_written_and_edited_ones_kept() {
