@@ -17,9 +17,9 @@ use isthmus_config::{
     compile::Files,
     resource::{Body, Object, duplicates::identity, istio::security::SecuritySpec},
 };
-use isthmus_mesh::changed_keys::is_same;
+use isthmus_mesh::{changed_keys::is_same, name::ServiceName};
 
-use super::last_valid::ValidatedFiles;
+use super::{last_valid::ValidatedFiles, unopened::root_namespace};
 use crate::objects::Objects;
 
 /// The text of each rejected file, with its policies.
@@ -63,6 +63,7 @@ impl RejectedPolicies {
         let in_force: HashSet<_> = all().map(identity).collect();
         // A cluster has one mesh configuration, whatever its name.
         let has_config = all().any(is_mesh_config);
+        let root = root_namespace(active).to_owned();
         for (file, (_, current)) in self.with_policies() {
             let last_valid = active.get(file).cloned().unwrap_or_default();
             let written: HashMap<_, _> = of_kinds(current, &kinds).map(|policy| (identity(policy), policy)).collect();
@@ -70,7 +71,8 @@ impl RejectedPolicies {
             let damaged: HashSet<_> = vanished.flat_map(names_after_damage).collect();
             let is_new =
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
-            let new = current.iter().filter(is_new).filter(|policy| !has_config || !is_mesh_config(policy)).cloned();
+            let new = current.iter().filter(is_new).filter(|policy| !has_config || !is_mesh_config(policy));
+            let new = new.map(|policy| with_known_namespace(Arc::clone(policy), &root));
             let kept = last_valid.at_current_lines().map(|object| with_edited_promises(object, &written));
             let extended =
                 of_kinds(&last_valid, &kinds).filter_map(|old| for_added_services(old, written.get(&identity(old))?));
@@ -92,6 +94,18 @@ fn is_mesh_config(object: &Object) -> bool {
 /// Returns true for what remains of an invalid policy.
 pub(super) fn is_stand_in(policy: &Object) -> bool {
     policy.source.is_partial || matches!(policy.body, Body::Security(SecuritySpec::Invalid(..)))
+}
+
+/// A guard with a namespace that cannot exist, such as `${NAMESPACE}`, may be meant for any. So it moves to the root.
+fn with_known_namespace(mut policy: Arc<Object>, root: &str) -> Arc<Object> {
+    let is_guard = is_stand_in(&policy) && !matches!(policy.body, Body::FailoverPolicy(_));
+    if is_guard && ServiceName::new(&policy.metadata.namespace, "any").is_err() {
+        let metadata = &mut Arc::make_mut(&mut policy).metadata;
+        root.clone_into(&mut metadata.namespace);
+        // It must not take the place of a valid policy there.
+        metadata.name.push_str(".unknown-namespace");
+    }
+    policy
 }
 
 /// Adds the promises of its rejected version to a FailoverPolicy. `written` is by identity.
@@ -164,6 +178,18 @@ mod tests {
             _ => format!("{} invalid", object.metadata.name),
         };
         RejectedPolicies::default().active(&files, recover_policies)[FILE].iter().map(describe).collect()
+    }
+
+    #[test]
+    fn a_new_policy_with_an_unexpanded_namespace_is_for_all_namespaces() {
+        let valid = policy("a", "DENY");
+        for namespace in ["${NAMESPACE}", "{{ .Release.Namespace }}", "my_shop"] {
+            let text = valid.replace("shop", namespace);
+            let moved = with_known_namespace(Arc::new(recover_policies(&text).remove(0)), "top");
+            assert_eq!(moved.metadata.namespace, "top", "{namespace}");
+            assert_eq!(after(&[&text]), ["a.unknown-namespace invalid"], "{namespace}");
+            assert_eq!(after(&[&valid, &text]), after(&[&valid]), "{namespace}");
+        }
     }
 
     #[test]

@@ -34,7 +34,7 @@ fn policy(namespace: &str) -> Object {
 }
 
 /// The first mesh configuration counts, as in the compiler.
-fn root_namespace(files: &Files) -> &str {
+pub(super) fn root_namespace(files: &Files) -> &str {
     let config = files.values().flat_map(|objects| objects.iter()).find_map(|object| match &object.body {
         Body::MeshConfig(config) => Some(config),
         _ => None,
