@@ -70,7 +70,7 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
           readinessProbe:
-            httpGet: {path: /readyz, port: client}
+            httpGet: {path: /health, port: client}
             periodSeconds: 5
             timeoutSeconds: 5
           volumeMounts:
