@@ -33,7 +33,7 @@ use self::{
 pub use super::authorization;
 use super::{
     Finding,
-    inputs::{local_objects::NamespacePolicies, root_namespaces::RootNamespaces},
+    inputs::{local_objects::NamespacePolicies, named::ISTIO_GATEWAY, root_namespaces::RootNamespaces},
     routing::precedence::precedence,
     shared_sources::Outdated,
 };
@@ -92,6 +92,9 @@ impl Scopes {
         }
         // Besides its plan, a namespace with waypoints depends on the ingresses.
         let are_plans_outdated = self.update_ingresses(lookup, gateways);
+        // A guard that closes all ingresses finds their labels in the Gateways.
+        let has_new_gateways = outdated.named.changed.keys().any(|id| id.kind == ISTIO_GATEWAY);
+        let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
         let mut changes = vec![];
         let mut is_mesh_outdated = has_new_settings;
         for (name, sources) in sources {
