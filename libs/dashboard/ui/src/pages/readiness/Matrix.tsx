@@ -63,7 +63,8 @@ export function Matrix({ services, scenarios, selection, onChoose }: Props) {
   });
   return (
     <div>
-      <div class="cells">
+      {/* Firefox would make this a tab stop of its own, because it scrolls. */}
+      <div class="cells" tabIndex={-1}>
         <table
           role="grid"
           aria-label="Readiness"
