@@ -1,5 +1,5 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-31T01:11:54Z"
+date: "2027-01-02T07:08:17Z"
 gatewayAPIChannel: experimental
 gatewayAPIVersion: v1.5.1
 implementation:
@@ -8,7 +8,7 @@ implementation:
   organization: isthmus
   project: isthmus
   url: https://isthmus.dev
-  version: 0.4.0
+  version: 0.5.0
 kind: ConformanceReport
 mode: default
 profiles:
