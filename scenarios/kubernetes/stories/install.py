@@ -58,7 +58,9 @@ def join(mesh: Mesh) -> None:
 
     for cluster in mesh.clusters[1:-1]:
         mesh.isthmus(cluster, "join", "-", text=token(cluster))
-    mesh.isthmus(mesh.last, "join", "-", "--image", mesh.image, *mesh.storage_arguments(), text=token(mesh.last))
+    # Stories put Istio's objects into the first two clusters. A third shows that the mesh works without their CRDs.
+    crds = ["--set=istioCRDs.enabled=true"] if mesh.last is mesh.second else []
+    mesh.isthmus(mesh.last, "join", "-", "--image", mesh.image, *crds, *mesh.storage_arguments(), text=token(mesh.last))
     for cluster in mesh.clusters:
         eventually(f"{cluster.name} sees all clusters alive", lambda: all_alive(cluster))
         eventually(f"check finds nothing in {cluster.name}", lambda: mesh.isthmus(cluster, "check"))
