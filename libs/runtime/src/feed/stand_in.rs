@@ -19,6 +19,7 @@ use isthmus_mesh::{
         CallerRouting, ClientTls, ClientTlsMode, EgressListener, Failover, Fences, Resource, Routing, SidecarScope,
         Sidecars, TrafficPolicy,
         filter::{Action, Direction, Filter, Filters, Level},
+        ingress::Settings,
         security::Security,
     },
 };
@@ -28,6 +29,9 @@ use isthmus_mesh::{
 pub(super) fn denial(key: &str, json: &[u8]) -> Option<Resource> {
     if key == Fences::KEY {
         return outline::closed_fences(json).map(Resource::Fences);
+    }
+    if key == Settings::KEY {
+        return Some(Resource::IngressSettings(outline::ingress_settings(json)));
     }
     let (kind, scope) = key.split_once('/')?;
     let namespace = (scope != "*").then(|| scope.to_owned());
@@ -86,7 +90,10 @@ fn empty_scope(origin: String) -> SidecarScope {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_mesh::single_active::{Access, Gate};
+    use isthmus_mesh::{
+        model::ingress::{Normalization, ProxyProtocol},
+        single_active::{Access, Gate},
+    };
 
     use super::*;
     use crate::feed::Body;
@@ -136,6 +143,18 @@ mod tests {
         let Some(Resource::ExternalService(external)) = denial("external/com/example", json) else { panic!() };
         let seen = external.seen_from("shop", |_| true).unwrap();
         assert_eq!((seen.host.as_str(), seen.ports[0].port, seen.endpoints.len()), ("example.com", 80, 0));
+    }
+
+    #[test]
+    fn unreadable_settings_of_ingresses_still_find_the_address_of_a_client() {
+        let mut settings = Settings { istio_gateway_names: true, ..Settings::default() };
+        settings.topology.num_trusted_proxies = 2;
+        settings.topology.proxy_protocol = Some(ProxyProtocol {});
+        let mut json = serde_json::to_value(Resource::IngressSettings(settings)).unwrap();
+        json["topology"]["proxyProtocol"]["newer"] = true.into();
+        json["normalization"] = "NEWER".into();
+        settings.normalization = Normalization::DecodeAndMergeSlashes;
+        assert_eq!(denial(Settings::KEY, json.to_string().as_bytes()), Some(Resource::IngressSettings(settings)));
     }
 
     #[test]

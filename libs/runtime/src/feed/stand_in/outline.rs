@@ -1,9 +1,12 @@
-//! Stand-ins for which the key is not enough. They take names, addresses and ports from the unreadable resource.
+//! Stand-ins for which the key is not enough. They take what they can from the unreadable resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{
-    model::{ExternalService, Fence, Fences, HostDefinition, Service, TrafficPolicy},
+    model::{
+        ExternalService, Fence, Fences, HostDefinition, Service, TrafficPolicy,
+        ingress::{Normalization, ProxyProtocol, Settings, Topology},
+    },
     name::ServiceName,
     statement::{Port, single_active::Record},
 };
@@ -45,6 +48,26 @@ pub(super) fn unreachable_host(name: ServiceName, json: &[u8]) -> Option<Externa
     };
     let definitions = external.get("definitions")?.as_array()?.iter().map(definition).collect();
     Some(ExternalService { service: service(name, &field::<Value>(&external, "service")), definitions, routed: vec![] })
+}
+
+/// Returns the settings that can be read one by one. They decide which address and which path the policies of an ingress see.
+pub(super) fn ingress_settings(json: &[u8]) -> Settings {
+    let written: Value = serde_json::from_slice(json).unwrap_or_default();
+    let topology: Value = field(&written, "topology");
+    let proxy_protocol: Option<Value> = field(&topology, "proxyProtocol");
+    let normalization: Option<Normalization> = field(&written, "normalization");
+    Settings {
+        topology: Topology {
+            num_trusted_proxies: field(&topology, "numTrustedProxies"),
+            forward_client_cert_details: field(&topology, "forwardClientCertDetails"),
+            proxy_protocol: proxy_protocol.map(|_| ProxyProtocol {}),
+        },
+        // This kind leaves a path the fewest spellings.
+        normalization: normalization.unwrap_or(Normalization::DecodeAndMergeSlashes),
+        termination_drain_duration: None,
+        istio_gateway_names: field(&written, "istio_gateway_names"),
+        ingress_identity: field(&written, "ingress_identity"),
+    }
 }
 
 fn service(name: ServiceName, written: &Value) -> Service {
