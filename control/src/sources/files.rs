@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::SystemTime};
 
 use isthmus_config::{
     compile::finding,
-    resource::{cost::MAX_FILE_BYTES, parse_documents, recover_policies},
+    resource::{Object, cost::MAX_FILE_BYTES, parse_documents, recover_policies},
 };
 use isthmus_runtime::{disk, drain::Drain};
 
@@ -12,7 +12,7 @@ use super::{
     directory,
     last_valid::{Unreadable, ValidatedFiles},
     parser::Parser,
-    rejected_policies::{RejectedPolicies, is_stand_in},
+    rejected_policies::RejectedPolicies,
     saved_texts::{SavedState, SavedTexts},
     unique_objects::UniqueObjects,
     unopened,
@@ -232,7 +232,7 @@ fn parse_saved_file(file: &str, text: &str) -> Result<Arc<Objects>, Vec<Diagnost
         if !errors.iter().all(|error| STRICTER_FIELDS.iter().any(|field| error.field.starts_with(field))) {
             return Err(errors);
         }
-        let guards = recover_policies(text).into_iter().filter(is_stand_in);
+        let guards = recover_policies(text).into_iter().filter(Object::is_stand_in);
         let mut objects: Vec<_> = parse_documents(file, text).into_iter().flatten().chain(guards).collect();
         objects.sort_by_key(|object| object.line);
         Ok(Arc::new(objects.into_iter().map(Arc::new).collect()))

@@ -15,9 +15,9 @@ use std::{
 
 use isthmus_config::{
     compile::Files,
-    resource::{Body, Object, duplicates::identity, istio::security::SecuritySpec},
+    resource::{Body, Object, duplicates::identity},
 };
-use isthmus_mesh::{changed_keys::is_same, name::ServiceName};
+use isthmus_mesh::changed_keys::is_same;
 
 use super::{last_valid::ValidatedFiles, unopened::root_namespace};
 use crate::objects::Objects;
@@ -91,15 +91,9 @@ fn is_mesh_config(object: &Object) -> bool {
     matches!(object.body, Body::MeshConfig(_))
 }
 
-/// Returns true for what remains of an invalid policy.
-pub(super) fn is_stand_in(policy: &Object) -> bool {
-    policy.source.is_partial || matches!(policy.body, Body::Security(SecuritySpec::Invalid(..)))
-}
-
-/// A guard with a namespace that cannot exist, such as `${NAMESPACE}`, may be meant for any. So it moves to the root.
+/// Moves a guard that may be meant for any namespace to the root.
 fn with_known_namespace(mut policy: Arc<Object>, root: &str) -> Arc<Object> {
-    let is_guard = is_stand_in(&policy) && !matches!(policy.body, Body::FailoverPolicy(_));
-    if is_guard && ServiceName::new(&policy.metadata.namespace, "any").is_err() {
+    if policy.guards_unknown_namespace() {
         let metadata = &mut Arc::make_mut(&mut policy).metadata;
         root.clone_into(&mut metadata.namespace);
         // It must not take the place of a valid policy there.
@@ -143,12 +137,12 @@ fn names_after_damage(policy: &Object) -> [(&str, &str); 2] {
 
 /// Returns true if a policy is invalid and has one of the [`names_after_damage`] of earlier policies.
 fn is_damaged_version(policy: &Object, names: &HashSet<(&str, &str)>) -> bool {
-    is_stand_in(policy) && names.contains(&(policy.body.kind(), policy.metadata.name.as_str()))
+    policy.is_stand_in() && names.contains(&(policy.body.kind(), policy.metadata.name.as_str()))
 }
 
 #[cfg(test)]
 mod tests {
-    use isthmus_config::resource::recover_policies;
+    use isthmus_config::resource::{istio::security::SecuritySpec, recover_policies};
 
     use super::*;
 

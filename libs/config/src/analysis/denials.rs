@@ -120,7 +120,8 @@ fn may_reach(object: &Object, pod: &RunningPod, roots: &RootNamespaces) -> bool 
         return true;
     };
     let namespace = &object.metadata.namespace;
-    (*namespace == pod.namespace || roots.contains(namespace)) && pod.has(&guard.selection.selector.match_labels)
+    let is_for_all = roots.contains(namespace) || object.guards_unknown_namespace();
+    (is_for_all || *namespace == pod.namespace) && pod.has(&guard.selection.selector.match_labels)
 }
 
 /// Adds what is denied to the first error of each invalid guard. `errors` are those of `text`. Returns the guards that are

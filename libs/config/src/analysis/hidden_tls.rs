@@ -1,9 +1,10 @@
-//! Finds the external authorizers that a proxy refuses to call, because the objects that give them TLS are hidden from it.
+//! Finds the servers of guards that a proxy refuses to call, because the objects that give them TLS are hidden from it.
 //! The proxy's module of the same name makes that decision for each call.
 
 use std::collections::BTreeSet;
 
 use isthmus_mesh::{
+    jwt::{JwtRule, KeySource, Url},
     model::{
         ALL_CALLERS, ClientTlsMode, Resource, caller_routing_key,
         filter::{Action, Direction},
@@ -19,16 +20,37 @@ use crate::{
     resource::ObjectError,
 };
 
-/// Returns one message for each authorizer and each namespace with a proxy that cannot call it.
+/// A server that a guard asks.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Server {
+    role: &'static str,
+    host: String,
+    port: u16,
+}
+
+impl Server {
+    fn authorizer((host, port): (&str, u16)) -> Self {
+        Self { role: "authorizer", host: host.to_owned(), port }
+    }
+
+    fn of_keys(rule: &JwtRule) -> Option<Self> {
+        let (KeySource::JwksUri(url) | KeySource::Discovery(url)) = &rule.keys else { return None };
+        // With `https`, the proxy needs no rule for its TLS.
+        let url = url.parse::<Url>().ok().filter(|url| !url.has_tls)?;
+        Some(Self { role: "key server", host: url.host, port: url.port })
+    }
+}
+
+/// Returns one message for each server and each namespace with a proxy that cannot call it.
 pub(super) fn find(compiled: &Compiled, proxies: impl Iterator<Item = Proxy>) -> BTreeSet<Message> {
     let mut messages = BTreeSet::new();
     for proxy in proxies {
         let view = ProxyView::sharing(proxy, compiled.resources.clone());
         let namespace = &view.proxy.namespace;
-        for (host, port) in authorizers(&view) {
+        for Server { role, host, port } in servers(&view) {
             let Some(owner) = hiding_namespace(&view, &host, port) else { continue };
             let reason = format!(
-                "proxies in {namespace} refuse to call the authorizer {host}:{port}, because {owner} calls it with TLS and \
+                "proxies in {namespace} refuse to call the {role} {host}:{port}, because {owner} calls it with TLS and \
                  its ServiceEntry or DestinationRule is hidden from them; add {namespace} to the exportTo of both, and the \
                  host to the egress of the Sidecar"
             );
@@ -39,37 +61,46 @@ pub(super) fn find(compiled: &Compiled, proxies: impl Iterator<Item = Proxy>) ->
     messages
 }
 
-/// Returns the addresses that the policies and filters of a proxy ask. One that fails open counts too, since it would no
+/// Returns the servers that the policies and filters of a proxy ask. One that fails open counts too, since it would no
 /// longer protect anything.
-fn authorizers(view: &ProxyView) -> BTreeSet<(String, u16)> {
+fn servers(view: &ProxyView) -> BTreeSet<Server> {
     let applied = view.own_policies();
-    let mut addresses = vec![];
+    let mut servers = BTreeSet::new();
     for port in applied.special_ports().into_iter().map(Some).chain([None]) {
         for stage in applied.stages(port).iter().copied() {
             let of_stage = applied.of_stage(stage);
+            servers.extend(of_stage.jwt_rules(port).filter_map(Server::of_keys));
             for policy in of_stage.authorization(port).filter(|policy| !policy.dry_run) {
                 if let Some(authorizer) = policy.provider().and_then(|name| applied.settings().authorizers.get(name)) {
-                    addresses.push(authorizer.address());
+                    servers.insert(Server::authorizer(authorizer.address()));
                 }
             }
         }
     }
     let is_own = |direction: &Direction| (*direction == Direction::Ingress) == view.proxy.ingress_ports.is_some();
     for filter in view.filters(view.source(), false) {
-        if let Action::Authorize(own) = &filter.action
-            && filter.directions.iter().any(is_own)
-        {
-            addresses.push(own.authorizer.address());
+        if !filter.directions.iter().any(is_own) {
+            continue;
+        }
+        match &filter.action {
+            Action::Authorize(own) => {
+                servers.insert(Server::authorizer(own.authorizer.address()));
+            }
+            Action::GlobalLimit(limit) => {
+                servers.insert(Server { role: "rate limit service", host: limit.host.clone(), port: limit.port });
+            }
+            Action::Authenticate(own) => servers.extend(own.provider_sets.iter().flatten().filter_map(Server::of_keys)),
+            _ => {}
         }
     }
-    addresses.into_iter().map(|(host, port)| (host.to_owned(), port)).collect()
+    servers
 }
 
 /// Returns the namespace that calls a host with TLS, if this proxy cannot see how.
 fn hiding_namespace<'a>(view: &'a ProxyView, host: &str, port: u16) -> Option<&'a str> {
     let owners = owners_with_tls(view, host, port);
     let first = *owners.first()?;
-    // A Sidecar only chooses among the entries of a host. It does not restrict a proxy's calls to an authorizer.
+    // A Sidecar only chooses among the entries of a host. It does not restrict a proxy's own calls.
     let known = view.resolve(host, port).map(|(known, _)| known);
     let Some(known) = known.filter(|known| known.service.ports.iter().any(|own| own.port == port)) else {
         return Some(first);

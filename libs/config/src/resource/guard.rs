@@ -6,7 +6,10 @@
 
 use std::sync::Arc;
 
-use isthmus_mesh::{model::filter::Direction, name::SYSTEM_NAMESPACE};
+use isthmus_mesh::{
+    model::filter::Direction,
+    name::{SYSTEM_NAMESPACE, ServiceName},
+};
 use serde_json::Value;
 
 use super::{
@@ -88,6 +91,19 @@ impl Object {
             self.guard()?.body.clone()
         };
         Some(Self { line: self.line, metadata: self.metadata.clone(), body, source })
+    }
+
+    /// Returns true for what remains of an invalid policy.
+    #[must_use]
+    pub fn is_stand_in(&self) -> bool {
+        self.source.is_partial || matches!(self.body, Body::Security(SecuritySpec::Invalid(..)))
+    }
+
+    /// Returns true for a guard whose namespace cannot exist, such as `${NAMESPACE}`. It may be meant for any.
+    #[must_use]
+    pub fn guards_unknown_namespace(&self) -> bool {
+        let is_guard = self.is_stand_in() && !matches!(self.body, Body::FailoverPolicy(_));
+        is_guard && ServiceName::new(&self.metadata.namespace, "any").is_err()
     }
 
     /// Says what is denied, if this object stands in for a guard other than a security policy.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use isthmus_config::{
-    analysis::{InputFile, RunningPod, denials},
+    analysis::{InputFile, Message, RunningPod, denials},
     compile::{Compilation, Compiled},
     explain::{ProxyView, check_destinations, explain},
 };
@@ -26,6 +26,24 @@ fn is_closed(compiled: &Compiled, namespace: &str, app: &str) -> bool {
     });
     let labels = [("app".into(), app.into())].into();
     Applied::new(resources, namespace, &labels).authorization(Some(5432)).any(|policy| policy.invalid)
+}
+
+fn denials_for_pod_in(namespace: &str, objects: &[String]) -> Vec<Message> {
+    let file = InputFile { name: "a".into(), text: Ok(objects.join("\n---\n")), is_found: false };
+    let mut pod = RunningPod::default();
+    pod.namespace = namespace.into();
+    denials(&[file], &[pod]).unwrap().messages
+}
+
+#[test]
+fn a_guard_whose_namespace_cannot_exist_is_a_denial_for_every_pod() {
+    let invalid_limit = |namespace: &str| {
+        format!(
+            "{{apiVersion: isthmus.dev/v1alpha1, kind: RateLimit, metadata: {{name: a, namespace: '{namespace}'}}, spec: {{rules: 1}}}}"
+        )
+    };
+    assert_eq!(denials_for_pod_in("shop", &[invalid_limit("other")]).len(), 0);
+    assert_eq!(denials_for_pod_in("shop", &[invalid_limit("${NAMESPACE}")]).len(), 1);
 }
 
 #[test]
@@ -68,12 +86,31 @@ fn an_authorizer_with_hidden_tls_is_a_denial_for_the_pods_that_ask_it() {
             yaml("ServiceEntry auth/a", "", &format!("spec: {{{entry}, exportTo: ['{entry_to}']}}")),
             yaml("DestinationRule auth/a", "", &format!("spec: {{{rule}, exportTo: ['{rule_to}']}}")),
         ];
-        let file = InputFile { name: "a".into(), text: Ok(objects.join("\n---\n")), is_found: false };
-        let mut pod = RunningPod::default();
-        pod.namespace = namespace.into();
-        let messages = denials(&[file], &[pod]).unwrap().messages;
+        let messages = denials_for_pod_in(namespace, &objects);
         assert_eq!(messages.len(), expected, "{namespace} {entry_to} {rule_to} {mode}: {messages:?}");
     }
+}
+
+#[test]
+fn a_key_server_or_a_rate_limit_service_with_hidden_tls_is_a_denial() {
+    let entry = "spec: {hosts: [a.example.com], resolution: DNS, ports: [{number: 80, name: http, protocol: HTTP}]}";
+    let rule = "spec: {host: a.example.com, trafficPolicy: {tls: {mode: SIMPLE}}, exportTo: ['.']}";
+    let denials_of = |name: &str, spec: &str| {
+        let objects =
+            [yaml(name, "", spec), yaml("ServiceEntry auth/a", "", entry), yaml("DestinationRule auth/a", "", rule)];
+        denials_for_pod_in("shop", &objects)
+    };
+    let tokens = "spec: {jwtRules: [{issuer: a, jwksUri: 'http://a.example.com:80/keys'}]}";
+    let messages = denials_of("RequestAuthentication shop/a", tokens);
+    assert!(messages[0].reason.contains("the key server a.example.com:80"), "{messages:?}");
+    assert!(denials_of("RequestAuthentication shop/a", &tokens.replace("http:", "https:")).is_empty());
+
+    let limit = "spec: {configPatches: [{applyTo: HTTP_FILTER, match: {context: SIDECAR_INBOUND}, \
+                 patch: {operation: INSERT_FIRST, value: {name: envoy.filters.http.ratelimit, typed_config: {\
+                 '@type': type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit, domain: a, \
+                 rate_limit_service: {grpc_service: {envoy_grpc: {cluster_name: 'outbound|80||a.example.com'}}}}}}}]}";
+    let messages = denials_of("EnvoyFilter shop/a", limit);
+    assert!(messages[0].reason.contains("the rate limit service a.example.com:80"), "{messages:?}");
 }
 
 #[test]
