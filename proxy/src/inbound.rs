@@ -359,6 +359,6 @@ fn parse_handshake(
 #[cfg(test)]
 mod istio_tests;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 #[cfg(test)]
 mod workload_tests;

@@ -60,7 +60,7 @@ use crate::{
 const SERVER_FIRST_TIMEOUT: Duration = Duration::from_millis(300);
 /// Concurrent TLS handshakes of inner connections on a worker.
 const MAX_HANDSHAKES: usize = 512;
-/// How long the explicit proxy of a sidecar that has just started waits for its configuration.
+/// How long a connection of the application waits for the configuration of a sidecar that has just started.
 const CONFIGURATION_WAIT: Duration = Duration::from_secs(2);
 
 /// Runs the listeners of a worker. Returns when all are open, or, without traffic capture, when the drain starts.

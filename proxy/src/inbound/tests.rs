@@ -29,7 +29,7 @@ use crate::{
     worker::Shared,
 };
 
-fn worker() -> Rc<Worker> {
+pub(crate) fn worker() -> Rc<Worker> {
     let config = json!({"common": common(), "control": "c:1", "namespace": "shop", "service_account": "cart",
         "application": "127.0.0.1", "access_log": {"format": "off"}});
     let (config, directory): (Config, _) = (from_value(config).unwrap(), tempfile::tempdir().unwrap());

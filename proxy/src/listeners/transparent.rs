@@ -15,7 +15,7 @@ use isthmus_runtime::{listen, slots::Slots};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use super::{SERVER_FIRST_TIMEOUT, accept, external, serve_client};
+use super::{CONFIGURATION_WAIT, SERVER_FIRST_TIMEOUT, accept, external, serve_client};
 use crate::{
     error::Error,
     inbound,
@@ -23,7 +23,7 @@ use crate::{
         pod,
         stream::{self, EndpointTarget},
     },
-    security::refusal_reason::RefusalReason,
+    security::{Reason, refusal_reason::RefusalReason},
     snapshot::Destination,
     telemetry::details::redirected_from,
     worker::Worker,
@@ -86,6 +86,10 @@ pub(super) fn refuse(worker: &Worker, stream: &TcpStream, port: &str, reason: Re
 }
 
 pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
+    // The application keeps calling while its sidecar restarts, and no address is known as a service yet.
+    if tokio::time::timeout(CONFIGURATION_WAIT, worker.shared.until_configured()).await.is_err() {
+        return refuse(&worker, &client, "outbound", RefusalReason::Security(Reason::NotReady));
+    }
     let (Ok(to), Ok(local)) = (original_destination(&client, InterceptionMode::Redirect), client.local_addr()) else {
         return;
     };
@@ -116,5 +120,28 @@ pub(super) async fn serve_outbound(worker: Rc<Worker>, client: TcpStream) {
             external::pass_through(&worker, client, to, downstream).await;
         }
         Destination::Unknown => Box::pin(external::serve(worker, client, to)).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncReadExt, net::TcpListener};
+
+    use super::*;
+    use crate::inbound::tests::worker;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sidecar_without_its_configuration_passes_nothing_through() {
+        let worker = worker();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (captured, _) = listener.accept().await.unwrap();
+
+        Box::pin(serve_outbound(Rc::clone(&worker), captured)).await;
+
+        assert_eq!(client.read_u8().await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+        assert_eq!(worker.telemetry.borrow().metrics.refused.with_label_values(&["outbound", "not_ready"]).get(), 1);
+        // The explicit proxy and the calls of scripts ask this.
+        assert!(worker.shared.snapshot.load().refusal_of_unknown().unwrap().contains("no configuration"));
     }
 }

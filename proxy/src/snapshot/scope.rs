@@ -59,6 +59,10 @@ impl Snapshot {
 
     /// Says why a destination that the workload does not know is refused. `None`: it is passed through.
     pub(crate) fn refusal_of_unknown(&self) -> Option<String> {
+        // The destination may be a service that needs mTLS, or one that `REGISTRY_ONLY` forbids.
+        if !self.synced {
+            return Some("this proxy has no configuration yet; check that it reaches the control plane".into());
+        }
         self.scope.registry_only.then(|| {
             let origin = &self.scope.origin;
             format!("{origin} allows known services only (REGISTRY_ONLY); add a ServiceEntry for this host and port")

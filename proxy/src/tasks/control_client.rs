@@ -68,7 +68,10 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
         let update = tokio::select! {
             () = tokio::time::sleep_until(staged_until.unwrap_or_else(Instant::now)), if staged_until.is_some() => {
                 staged_until = None;
-                follower.publish(builder.apply(vec![], &[], false));
+                // A part of the first configuration may have a service, and lack what restricts the calls to it.
+                if *shared.configured.borrow() {
+                    follower.publish(builder.apply(vec![], &[], false));
+                }
                 continue;
             }
             Ok(()) = label_changes.changed() => {
