@@ -63,7 +63,7 @@ def evidence(variant: str) -> tuple[str, str]:
 
 def ambient_on_first_node(own: Namespace, pod: Json) -> Json:
     pod["metadata"]["labels"] |= WITHOUT_SIDECAR | {"isthmus.dev/dataplane-mode": "ambient"}
-    pod["spec"]["nodeName"] = on_node(own.cluster, "hostname").strip()
+    pod["spec"]["nodeName"] = f"{own.cluster.kubeconfig.parent.name}-n1"
     return pod
 
 
