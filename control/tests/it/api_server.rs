@@ -70,7 +70,8 @@ async fn objects_and_pods_are_published_and_an_api_server_outage_changes_nothing
     other
         .until("the edited port", |client| reviews_service(client).is_some_and(|service| service.ports[0].port == 9081))
         .await;
-    kubectl(&format!("-n {NAMESPACE} delete pod reviews-1 --wait=false"), "").unwrap();
+    // After an outage, the kubelet may need more than a minute to see the deletion. Until then the endpoint drains.
+    kubectl(&format!("-n {NAMESPACE} delete pod reviews-1 --timeout 180s"), "").unwrap();
     other.until("the removal of the endpoint with its pod", |client| reviews_endpoint(client).is_none()).await;
     other.disconnect();
     control.stop().await;
