@@ -6,6 +6,7 @@
 mod admin;
 mod enrolment;
 mod environment;
+mod later_keys;
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub use self::{
     admin::{AdminSettings, CommandAccess},
     enrolment::{EnrolmentSource, PodEnrolment},
+    later_keys::{LaterKeys, WithLaterKeys},
 };
 
 /// The largest configuration file that is read, in bytes.

@@ -1,15 +1,11 @@
-//! The settings that were added after release 0.4.0. Programs build the [`Config`] of that release, so it cannot gain
-//! fields. In a file, the keys of both types stand side by side.
+//! The settings that were added after release 0.4.0, whose [`Config`] cannot gain fields.
 
-use std::{fmt, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use ipnet::IpNet;
 use isthmus_mesh::duration;
-use isthmus_runtime::config::{ConfigError, load_yaml};
-use serde::{
-    Deserialize, Deserializer,
-    de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, Visitor, value::MapAccessDeserializer},
-};
+use isthmus_runtime::config::{ConfigError, LaterKeys, WithLaterKeys, load_yaml};
+use serde::de::{Error, MapAccess};
 
 use super::Config;
 
@@ -33,10 +29,13 @@ impl Options {
     /// # Errors
     /// [`ConfigError`], with file, line, field and reason.
     pub fn load_with_config(file: &Path) -> Result<(Config, Self), ConfigError> {
-        load_yaml(file).map(|File { config, options }| (config, options))
+        load_yaml(file).map(|WithLaterKeys { config, options, .. }| (config, options))
     }
+}
 
-    /// Reads the value of a key. Returns false if the key is no option.
+impl LaterKeys for Options {
+    type Config = Config;
+
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<bool, A::Error> {
         match key {
             "application_host" => self.application_host = map.next_value()?,
@@ -51,62 +50,12 @@ impl Options {
         }
         Ok(true)
     }
-}
 
-/// With `#[serde(flatten)]`, unknown keys would be accepted, and errors would lose their lines.
-struct File {
-    config: Config,
-    options: Options,
-}
-
-impl<'de> Deserialize<'de> for File {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(FileVisitor)
-    }
-}
-
-struct FileVisitor;
-
-impl<'de> Visitor<'de> for FileVisitor {
-    type Value = File;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the configuration of a sidecar")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<File, A::Error> {
-        let mut options = Options::default();
-        let config = Config::deserialize(MapAccessDeserializer::new(WithoutOptions { map, options: &mut options }))?;
-        if config.readiness_port.is_none() && (options.application_host.is_some() || options.application_port.is_some())
-        {
-            return Err(A::Error::custom(
-                "application_host and application_port need the port of the application in probe",
-            ));
+    fn validate(&self, config: &Config) -> Result<(), String> {
+        if config.readiness_port.is_none() && (self.application_host.is_some() || self.application_port.is_some()) {
+            return Err("application_host and application_port need the port of the application in probe".into());
         }
-        Ok(File { config, options })
-    }
-}
-
-/// A map from which the options are taken as they pass.
-struct WithoutOptions<'a, A> {
-    map: A,
-    options: &'a mut Options,
-}
-
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for WithoutOptions<'_, A> {
-    type Error = A::Error;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
-        while let Some(key) = self.map.next_key::<String>()? {
-            if !self.options.read(&key, &mut self.map)? {
-                return seed.deserialize(key.into_deserializer()).map(Some);
-            }
-        }
-        Ok(None)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, A::Error> {
-        self.map.next_value_seed(seed)
+        Ok(())
     }
 }
 
@@ -115,6 +64,8 @@ mod tests {
     use isthmus_runtime::config::parse_yaml;
 
     use super::*;
+
+    type File = WithLaterKeys<Options>;
 
     const FILE: &str = "common: {mesh: mesh.local, cluster: a, locality: {region: a, zone: a}, name: db, address: 127.1.1.1, state_dir: /s}
 application_host: db.example
