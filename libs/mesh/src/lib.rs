@@ -19,6 +19,7 @@
 //! | [`policy_attribute`] | what an AuthorizationPolicy can test, and the patterns of its values |
 //! | [`ingress_settings`], [`outbound_policy`] | settings of the mesh for ingress gateways, and for hosts outside the mesh |
 //! | [`public_host`] | the hosts of ingresses, and whether they can be served |
+//! | [`public_dns`] | public names that lead visitors to a cluster that can serve them |
 //! | [`model`] | the compiled configuration of proxies and gateways |
 //! | [`ending`] | what counts as a failed request |
 //! | [`readiness`] | remembered calls, and what would go wrong with them after a failover |
@@ -42,6 +43,7 @@ pub mod jwt;
 pub mod model;
 pub mod outbound_policy;
 pub mod policy_attribute;
+pub mod public_dns;
 pub mod public_host;
 pub mod re2;
 pub mod readiness;

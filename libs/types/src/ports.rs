@@ -30,7 +30,7 @@ pub const NODE_PROXY_METRICS: u16 = 15031;
 pub const NODE_PROXY_HEALTH: u16 = 15032;
 /// Federation member: Raft, join, publish and watch.
 pub const FEDERATION: u16 = 15050;
-/// Sidecar and control: the mesh's DNS.
+/// Sidecar and control: the mesh's DNS. Ingress: the public zone, if it has one.
 pub const DNS: u16 = 15053;
 /// Control: the dashboard.
 pub const DASHBOARD: u16 = 15070;

@@ -1,0 +1,26 @@
+//! Public names that lead visitors to a cluster that can serve them.
+//!
+//! The user delegates one zone to the ingresses of a few clusters. Each ingress is a name server of that zone, and names its
+//! own cluster while it can serve. A dead cluster thereby stops being named, without anybody detecting its failure.
+//!
+//! ```text
+//!                          ┌── Steering ──►┐
+//! values ─► Settings ─► control          ingress ─► answers
+//!                        ▲ └◄── Health ────┘
+//!                        ▼
+//!                      Report, in the summary of each cluster
+//! ```
+
+mod domain_name;
+mod report;
+mod settings;
+mod steering;
+mod target;
+
+pub use self::{
+    domain_name::DomainName,
+    report::{Health, NameHealth, Report},
+    settings::Settings,
+    steering::{Alternatives, Answer, FULL_SHARE, Steering, SteeringMember},
+    target::Target,
+};
