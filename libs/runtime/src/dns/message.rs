@@ -3,7 +3,7 @@
 
 use hickory_proto::{
     op::{Edns, Message, Metadata, OpCode, Query, ResponseCode},
-    rr::{Name, Record, RecordType},
+    rr::{DNSClass, Name, Record, RecordType},
 };
 
 /// The length of a DNS header in bytes. Shorter messages have no id that a response could use.
@@ -13,7 +13,7 @@ const RESPONSE_FLAG: u8 = 0x80;
 /// The largest UDP response, even if the client accepts more. It avoids IP fragments (DNS flag day 2020).
 const MAX_UDP_RESPONSE: u16 = 1232;
 /// The size that every client accepts.
-const MIN_UDP_RESPONSE: u16 = 512;
+pub(super) const MIN_UDP_RESPONSE: u16 = 512;
 
 /// The result of decoding a message.
 #[derive(Debug)]
@@ -33,6 +33,8 @@ pub(super) struct Question {
     query: Query,
     /// The largest UDP response that the client accepts, if it has that option.
     max_payload: Option<u16>,
+    /// The flag DO, which a response repeats although it has no signatures (RFC 3225, 3).
+    dnssec_ok: bool,
 }
 
 /// The content of a response.
@@ -64,16 +66,27 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
         let response = Message::error_msg(u16::from_be_bytes([high, low]), op, code).to_vec();
         response.map_or(Parsed::Ignored, Parsed::ErrorResponse)
     };
-    let Ok(message) = Message::from_vec(bytes) else { return wrong(OpCode::Query, ResponseCode::FormErr) };
+    // The decoder reserves memory for the counts of the header, before it sees whether the entries are there.
+    let counts = bytes.get(4..HEADER_LENGTH).unwrap_or_default().as_chunks().0;
+    let entries: usize = counts.iter().map(|count| usize::from(u16::from_be_bytes(*count))).sum();
+    let message = if entries < bytes.len() { Message::from_vec(bytes).ok() } else { None };
+    let Some(message) = message else { return wrong(OpCode::Query, ResponseCode::FormErr) };
     if message.metadata.op_code != OpCode::Query {
         return wrong(message.metadata.op_code, ResponseCode::NotImp);
     }
     let metadata = message.metadata;
     let max_payload = message.edns.as_ref().map(Edns::max_payload);
-    match <[Query; 1]>::try_from(message.queries) {
-        Ok([query]) => Parsed::Question(Box::new(Question { metadata, query, max_payload })),
-        Err(_) => wrong(OpCode::Query, ResponseCode::FormErr),
+    let dnssec_ok = message.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
+    let Ok([query]) = <[Query; 1]>::try_from(message.queries) else {
+        return wrong(OpCode::Query, ResponseCode::FormErr);
+    };
+    let question = Question { metadata, query, max_payload, dnssec_ok };
+    // The response names version 0, to which the client then falls back (RFC 6891, 6.1.3).
+    if message.edns.is_some_and(|edns| edns.version() > 0) {
+        let response = question.encode_response(Response::code(ResponseCode::BADVERS), false, true);
+        return response.map_or(Parsed::Ignored, Parsed::ErrorResponse);
     }
+    Parsed::Question(Box::new(question))
 }
 
 impl Question {
@@ -87,9 +100,12 @@ impl Question {
         self.query.query_type()
     }
 
-    /// Encodes a response. Over UDP it is truncated to the size that the client accepts, and marked so. Returns `None`
-    /// if it cannot be encoded.
-    pub(super) fn encode_response(&self, response: Response, recursive: bool, udp: bool) -> Option<Vec<u8>> {
+    /// Returns the queried class.
+    pub(super) fn class(&self) -> DNSClass {
+        self.query.query_class()
+    }
+
+    fn message(&self, response: Response, recursive: bool) -> Message {
         let mut message = Message::response(self.metadata.id, self.metadata.op_code);
         message.metadata = Metadata::response_from_request(&self.metadata);
         message.metadata.response_code = response.code;
@@ -98,9 +114,22 @@ impl Question {
         message.add_query(self.query.clone()).add_answers(response.records).add_authorities(response.authority);
         if self.max_payload.is_some() {
             let mut edns = Edns::new();
-            edns.set_max_payload(MAX_UDP_RESPONSE);
+            edns.set_max_payload(MAX_UDP_RESPONSE).set_dnssec_ok(self.dnssec_ok);
             message.set_edns(edns);
         }
+        message
+    }
+
+    /// Encodes an authoritative response without records, which asks the client to use TCP.
+    pub(super) fn encode_truncated(&self) -> Option<Vec<u8>> {
+        let response = Response { authoritative: true, ..Response::code(ResponseCode::NoError) };
+        self.message(response, false).truncate().to_vec().ok()
+    }
+
+    /// Encodes a response. Over UDP it is truncated to the size that the client accepts, and marked so. Returns `None`
+    /// if it cannot be encoded.
+    pub(super) fn encode_response(&self, response: Response, recursive: bool, udp: bool) -> Option<Vec<u8>> {
+        let message = self.message(response, recursive);
         let limit = match self.max_payload {
             _ if !udp => u16::MAX,
             max_payload => max_payload.unwrap_or(MIN_UDP_RESPONSE).clamp(MIN_UDP_RESPONSE, MAX_UDP_RESPONSE),
@@ -180,6 +209,17 @@ mod tests {
         update[2] = 5 << 3;
         let Parsed::ErrorResponse(response) = parse(&update) else { panic!("an update is none") };
         assert_eq!(Message::from_vec(&response).unwrap().metadata.response_code, ResponseCode::NotImp);
+    }
+
+    #[test]
+    fn a_later_version_of_edns_gets_badvers_with_version_0_and_its_flag_do() {
+        let mut query = Message::from_vec(&question(Some(1232))).unwrap();
+        query.edns.as_mut().unwrap().set_version(1).set_dnssec_ok(true);
+        let Parsed::ErrorResponse(response) = parse(&query.to_vec().unwrap()) else { panic!("it is refused") };
+        let response = Message::from_vec(&response).unwrap();
+        assert_eq!(u16::from(response.metadata.response_code), 16);
+        assert!(response.edns.is_some_and(|edns| edns.version() == 0 && edns.flags().dnssec_ok));
+        assert_eq!(response.queries, query.queries);
     }
 
     proptest! {

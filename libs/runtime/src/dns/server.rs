@@ -1,8 +1,8 @@
 //! Serves DNS over UDP and TCP. Names of the mesh are answered from a table. All other names are resolved by the
 //! system's resolver, or forwarded unchanged for workloads with traffic capture.
 //!
-//! Clients can make the server hold a limited number of forwarded queries and connections. When all connections are in
-//! use, a new one replaces the oldest of the source that has most. Queries are not logged, because there are thousands.
+//! Clients can make the server hold a limited number of forwarded queries and connections. Queries are not logged,
+//! because there are thousands.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -17,22 +17,18 @@ use hickory_resolver::{
     net::{DnsError, NetError},
 };
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, UdpSocket},
     sync::Semaphore,
 };
 
 use super::{
     message::{Parsed, Question, Response, parse},
+    tcp::{self, Responder},
     upstream::Upstream,
     zone::{self, Answer, Fetch, HostTable},
 };
-use crate::{drain::Drain, listen, slots::Slots};
+use crate::{drain::Drain, listen};
 
-/// A TCP connection is closed if no query arrives, or if the client does not read its response, for this time.
-const TCP_IDLE: Duration = Duration::from_secs(10);
-/// The most open TCP connections.
-const MAX_CONNECTIONS: usize = 256;
 /// The most queries that are forwarded or wait for control at once. Further ones are answered with SERVFAIL, so that clients retry.
 const MAX_FORWARDED: usize = 512;
 /// The largest UDP query that is read, in bytes. Queries have a few hundred.
@@ -129,7 +125,7 @@ fn run(udp: UdpSocket, tcp: TcpListener, server: Server, drain: Drain) -> BoxFut
         let server = Arc::new(server);
         tokio::select! {
             () = serve_udp(Arc::clone(&server), Arc::new(udp)) => {}
-            () = serve_tcp(server, tcp, drain.clone()) => {}
+            () = tcp::serve(server, tcp, drain.clone()) => {}
             () = drain.closed() => {}
         }
     })
@@ -316,43 +312,13 @@ async fn send(socket: &UdpSocket, to: SocketAddr, answer: &[u8]) {
     }
 }
 
-async fn serve_tcp(server: Arc<Server>, listener: TcpListener, drain: Drain) {
-    let slots = Slots::new(MAX_CONNECTIONS);
-    loop {
-        let (stream, from) = listen::accept(&listener).await;
-        let server = Arc::clone(&server);
-        let slot = slots.acquire(from.ip());
-        let drain = drain.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = slot.unless_evicted(serve_connection(&server, stream)) => {}
-                () = drain.closed() => {}
-            }
-        });
-    }
-}
-
-/// Answers the queries of one connection, each preceded by its length (RFC 1035, 4.2.2), until the client closes it.
-async fn serve_connection(server: &Server, mut stream: TcpStream) -> io::Result<()> {
-    let _ = stream.set_nodelay(true);
-    loop {
-        let read_query = async {
-            let mut bytes = vec![0; usize::from(stream.read_u16().await?)];
-            stream.read_exact(&mut bytes).await?;
-            io::Result::Ok(bytes)
-        };
-        let bytes = tokio::time::timeout(TCP_IDLE, read_query).await??;
-        let answer = match server.handle(&bytes, false) {
-            Action::Ignore => return Ok(()),
+impl Responder for Server {
+    async fn respond(&self, query: &[u8]) -> Vec<u8> {
+        match self.handle(query, false) {
+            Action::Ignore => vec![],
             Action::Respond(response) => response,
-            Action::Defer(deferred) => server.deferred_response(&bytes, deferred, false).await,
-        };
-        if answer.is_empty() {
-            return Ok(());
+            Action::Defer(deferred) => self.deferred_response(query, deferred, false).await,
         }
-        let mut framed = u16::try_from(answer.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
-        framed.extend_from_slice(&answer);
-        tokio::time::timeout(TCP_IDLE, stream.write_all(&framed)).await??;
     }
 }
 

@@ -7,8 +7,13 @@ use hickory_proto::{
     rr::{Name, RData, Record, RecordType},
 };
 
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
 use super::*;
-use crate::dns::Host;
+use crate::dns::{Host, tcp::MAX_CONNECTIONS};
 
 const LIMIT: Duration = Duration::from_secs(10);
 const NAME: &str = "details.bookinfo.svc.clusterset.local.";
