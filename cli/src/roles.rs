@@ -28,12 +28,14 @@ const GATEWAY_CONTROL_THREADS: usize = 2;
 pub fn run(role: RoleCommand) -> Result<()> {
     match role {
         RoleCommand::Control(file) => {
-            let config = load_config::<isthmus_control::Config>(&file.config, load_yaml)?;
+            let (config, options) = load_config(&file.config, isthmus_control::Options::load_with_config)?;
             if config.kubernetes.is_some() {
                 use_cluster_domain_of_pod();
             }
             process::prepare("control", config.common.log.as_deref())?;
-            run_until_drained(single_threaded_runtime()?, async |drain| Ok(isthmus_control::run(config, drain).await?))
+            run_until_drained(single_threaded_runtime()?, async |drain| {
+                Ok(isthmus_control::run_with(config, options, drain).await?)
+            })
         }
         RoleCommand::Federation(args) => {
             let file = args.config.context("the option --config is missing")?;

@@ -1,10 +1,14 @@
 //! The configuration file of control. Everything else comes from its object sources and from the federation.
 
 mod address;
+mod options;
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
-pub use self::address::{Address, InvalidAddress};
+pub use self::{
+    address::{Address, InvalidAddress},
+    options::Options,
+};
 use isthmus_dashboard::api::Prices;
 use isthmus_kubernetes::ApiServerConfig;
 use isthmus_mesh::{model::istio::Installation, statement::GatewayAddresses, telemetry::MeshConfig};

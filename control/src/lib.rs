@@ -73,6 +73,6 @@ pub mod tracers;
 pub mod trust;
 pub mod webhook;
 
-pub use config::Config;
+pub use config::{Config, Options};
 pub use error::Error;
-pub use run::run;
+pub use run::{run, run_with};

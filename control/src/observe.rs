@@ -140,6 +140,9 @@ impl Observer {
             let published = guard.as_ref()?.dashboard().map(Dashboard::public_hosts).unwrap_or_default();
             let hosts = reconciler.call(|reconciler| reconciler.exchange_public_hosts(published)).await?;
             guard.as_mut()?.new_public_hosts = hosts;
+            let published = guard.as_ref()?.dashboard().map(Dashboard::zone_reports).unwrap_or_default();
+            let report = reconciler.call(|reconciler| reconciler.exchange_zone_reports(published)).await?;
+            guard.as_mut()?.zone_report = report;
             spawn_blocking(move || guard.as_mut().map(|collector| collector.update(observation, &store))).await.ok()
         });
         let _ = work.await;

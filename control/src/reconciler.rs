@@ -25,6 +25,7 @@ mod node_pods;
 mod observation;
 mod operations;
 mod persist;
+mod public_dns;
 mod rehearsal_inputs;
 mod remembered_calls;
 mod replication;
@@ -136,6 +137,7 @@ pub struct Reconciler {
     record_store: Option<watch::Sender<failover::single_active::store::StoreRequest>>,
     inherited: inheritance::InheritedPolicies,
     ingresses: ingresses::Ingresses,
+    public_dns: public_dns::PublicDns,
     rollouts: Rollouts,
     rollout_answers: watch::Sender<Option<Answers>>,
     /// True if there may be other replicas.
@@ -201,6 +203,7 @@ impl Reconciler {
             record_store: None,
             inherited: Default::default(),
             ingresses: Default::default(),
+            public_dns: Default::default(),
             rollout_answers: watch::Sender::new(None),
             configured: settings.core.clone(),
             resolved_addresses: ResolvedAddresses::default(),

@@ -31,7 +31,7 @@ use crate::{
     admin,
     author::Authors,
     ca::{self, Authority, plugin},
-    config::{Config, ObjectSource},
+    config::{Config, ObjectSource, Options},
     dashboard::Dashboard,
     error::Error,
     federation::{key_rotation::KeyRotation, known_members::KeyStore},
@@ -49,11 +49,19 @@ use crate::{
 /// # Errors
 /// Fails if it cannot start: a port is in use, a state file cannot be read, or the CA cannot be opened.
 pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
-    Box::pin(run_until_drained(config, drain))
+    run_with(config, Options::default(), drain)
 }
 
-async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
+/// Does what [`run`] does, with options.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(config: Config, options: Options, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(config, options, drain))
+}
+
+async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
     // The binary may have initialized logging already. Then its filter stays.
     let _ = logs::init("control", config.common.log.as_deref().unwrap_or("info"), false);
     let admin = Admin::bind(&config.common, "control")?;
@@ -83,7 +91,7 @@ async fn run_until_drained(config: Config, drain: Drain) -> Result<(), Error> {
     let startup = startup.with_ambient(cluster.as_ref().map(Kubernetes::ambient_channels).unwrap_or_default());
     let history = cluster.is_some().then(|| startup.history_source());
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
-    let (reconciler, active_state, exchange) = startup.start_tasks(cluster.as_ref(), &mut tasks).await?;
+    let (reconciler, active_state, exchange) = startup.start_tasks(options, cluster.as_ref(), &mut tasks).await?;
     let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
     let key_rotation = KeyRotation::new(config.common.cluster.clone(), key_store.clone(), exchange.clone());
     tasks.spawn(key_rotation.clone().run(drain.clone()));

@@ -50,6 +50,8 @@ pub(super) struct Collector {
     annexes: Annexes,
     /// The hosts of the local ingresses, if they have changed since the last update.
     pub(super) new_public_hosts: Option<PublicHosts>,
+    /// This cluster's part of a public zone.
+    pub(super) zone_report: isthmus_mesh::public_dns::Report,
     shared: SharedSummary,
     /// The version of the last summary of each other cluster, and whether it was valid.
     received: BTreeMap<ClusterName, (u64, bool)>,
@@ -81,6 +83,7 @@ impl Collector {
             summary,
             annexes: Annexes::default(),
             new_public_hosts: None,
+            zone_report: Default::default(),
             shared: SharedSummary::default(),
             received,
         }
@@ -130,6 +133,7 @@ impl Collector {
             self.annexes.public_hosts = Part::new(hosts);
             is_news = true;
         }
+        is_news |= self.annexes.public_dns.set(self.zone_report.clone());
         processes.push(self.member.borrow().clone());
         let trust = self.authority.describe(window.as_ref(), &trusted_roots, &processes, &self.summary.trust, now_ms);
         is_news |= has_trust_changed(&self.summary.trust, &trust);

@@ -17,10 +17,12 @@ use isthmus_mesh::{
         ingress::{SHARED_NAMESPACES, Settings, is_own_ingress},
     },
     name::ClusterName,
+    public_dns::Health,
     public_host::PublicHosts,
     request::ingress::Withdrawal,
     statement::operation::Action,
 };
+use isthmus_wire::feed::Report;
 
 use self::reports::{Proxy, Reports};
 use super::{Reconciler, unix_ms};
@@ -45,6 +47,17 @@ pub(super) struct Ingresses {
     decided: Option<(Vec<Alternative>, Option<Withdrawal>)>,
 }
 
+impl Ingresses {
+    /// Returns what the name servers of this cluster find. `None`: no ingress is one.
+    pub(super) fn name_health(&self) -> Option<Health> {
+        self.reports.name_health()
+    }
+
+    pub(super) fn published_hosts(&self, cluster: &ClusterName) -> Option<Part<PublicHosts>> {
+        self.published.get(cluster).cloned()
+    }
+}
+
 #[derive(Debug, PartialEq)]
 struct Circumstances {
     has_older_ingress: bool,
@@ -54,14 +67,25 @@ struct Circumstances {
 
 impl Reconciler {
     /// Records the hosts in a report. They count only from a proxy that may serve Gateways.
-    pub(super) fn record_public_hosts(&mut self, stream: u64, json: &[u8]) {
+    pub(super) fn record_public_hosts(&mut self, stream: u64, report: &Report) {
+        let json = &report.public_hosts;
         let client = self.clients.by_stream(stream).filter(|client| !json.is_empty() && client.role == Role::Proxy);
         let Some(client) = client.cloned() else { return };
         let namespace = client.identity.namespace();
         if SHARED_NAMESPACES.contains(&namespace) || self.has_gateway_under(&format!("ingress/{namespace}/")) {
+            // A tenant's ingress must not decide whether other clusters name this one.
+            let is_built_in = is_own_ingress(&self.ingress_settings(), &client.identity);
             let proxy = Proxy { ingress: self.observed.caller_name(&client), name: client.name };
             let now_ms = self.now_ms();
-            self.ingresses.reports.record(proxy, stream, json, now_ms);
+            self.ingresses.reports.record(proxy.clone(), stream, json, now_ms);
+            self.ingresses.reports.record_names(&proxy, if is_built_in { &report.public_names } else { &[] });
+        }
+    }
+
+    fn ingress_settings(&self) -> Settings {
+        match self.compiled.resources.get(Settings::KEY).map(AsRef::as_ref) {
+            Some(Resource::IngressSettings(settings)) => *settings,
+            _ => Settings::default(),
         }
     }
 
@@ -105,10 +129,7 @@ impl Reconciler {
         let now_ms = self.now_ms();
         let has_gateway = self.has_gateway_under("ingress/");
         let reporting = self.ingresses.reports.streams();
-        let settings = match self.compiled.resources.get(Settings::KEY).map(AsRef::as_ref) {
-            Some(Resource::IngressSettings(settings)) => *settings,
-            _ => Settings::default(),
-        };
+        let settings = self.ingress_settings();
         let silent = self.clients.connected().take_while(|_| has_gateway);
         let silent = silent
             .filter(|(stream, client)| is_own_ingress(&settings, &client.identity) && !reporting.contains(stream));
@@ -154,7 +175,7 @@ impl Reconciler {
 
     /// Returns the clusters that obey a drain or a drill of themselves, wherever it was started. A gradual drain counts
     /// from its start, so that load balancers have another ingress back before it ends.
-    fn draining_clusters(&self) -> BTreeSet<&ClusterName> {
+    pub(super) fn draining_clusters(&self) -> BTreeSet<&ClusterName> {
         let remote = self.remote_clusters.clone().unwrap_or_default();
         let obeyed = self.failover.operations.list(self.timestamps().now).filter(|active| {
             let action = &active.operation.action;

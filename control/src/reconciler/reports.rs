@@ -16,7 +16,7 @@ impl Reconciler {
     /// Records a report. Loads of services count only from proxies, paths and heartbeats only from gateways.
     pub(super) fn handle_report(&mut self, stream: u64, role: Role, mut report: Report) {
         self.measure(stream, &report);
-        self.record_public_hosts(stream, &report.public_hosts);
+        self.record_public_hosts(stream, &report);
         self.remember_calls(stream, &mut report);
         self.record_fences(stream, &report.fences);
         if let Some(trust) = &report.trust {

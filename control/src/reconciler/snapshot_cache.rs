@@ -11,6 +11,7 @@ use isthmus_config::compile::Resources;
 use isthmus_mesh::{
     changed_keys::is_same,
     model::{Drained, Endpoints, Resource},
+    public_dns::{Steering, SteeringMember},
     request::ingress::Withdrawal,
 };
 use isthmus_wire::buckets;
@@ -99,18 +100,30 @@ impl SnapshotCache {
         Ok(count)
     }
 
-    /// Replaces the resource that tells ingresses of drains. Returns the number of resources that changed.
-    pub(super) fn set_drained(&mut self, drained: Drained, withdrawal: &Withdrawal) -> Result<u64, serde_json::Error> {
+    /// Replaces the resource that tells ingresses of drains and of their public zone. Returns the number of resources that changed.
+    pub(super) fn set_drained(
+        &mut self,
+        drained: Drained,
+        withdrawal: &Withdrawal,
+        public_dns: Option<Steering>,
+    ) -> Result<u64, serde_json::Error> {
         #[derive(Serialize)]
         struct Body<'a> {
             #[serde(flatten)]
             resource: &'a Resource,
             #[serde(flatten)]
             withdrawal: &'a Withdrawal,
+            #[serde(flatten)]
+            steering: &'a SteeringMember,
         }
-        let resource = (drained != Drained::default()).then(|| Arc::new(Resource::Drained(drained)));
-        let encode =
-            |resource: &Arc<Resource>| self.encode(&Drained::KEY.into(), resource, &Body { resource, withdrawal });
+        let is_needed = drained != Drained::default() || public_dns.is_some();
+        let resource = is_needed.then(|| Arc::new(Resource::Drained(drained)));
+        let mut steering = SteeringMember::default();
+        steering.public_dns = public_dns;
+        let steering = &steering;
+        let encode = |resource: &Arc<Resource>| {
+            self.encode(&Drained::KEY.into(), resource, &Body { resource, withdrawal, steering })
+        };
         let next = resource.as_ref().map(encode).transpose()?;
         if next.as_ref().map(|next| next.version) == self.snapshot.get(Drained::KEY).map(|known| known.version) {
             return Ok(0);

@@ -76,8 +76,10 @@ impl Reconciler {
             node_pods: self.compiled.node_pods.clone(),
         };
         let (drained, withdrawal) = self.drain_of_ingresses();
+        let public_dns = self.steering_of_ingresses();
         let cache = &mut self.snapshot_cache;
-        let changed = cache.update(&resources).and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal)?));
+        let changed =
+            cache.update(&resources).and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal, public_dns)?));
         changed.unwrap_or_else(|error| {
             tracing::error!(%error, "a resource cannot be encoded; the previous configuration stays active");
             0

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use super::stores::Backends;
 use crate::{
     ca::Authority,
-    config::{Address, Config, ObjectSource},
+    config::{Address, Config, ObjectSource, Options},
     dns,
     error::Error,
     federation::{
@@ -142,6 +142,7 @@ impl<'a> Startup<'a> {
     /// Starts the reconciler, its sources, the two streams to the federation member, DNS, and the answers for rollouts.
     pub(super) async fn start_tasks(
         self,
+        options: Options,
         cluster: Option<&Kubernetes>,
         tasks: &mut JoinSet<()>,
     ) -> Result<(Handle, ActiveStateReceiver, Exchange), Error> {
@@ -164,7 +165,8 @@ impl<'a> Startup<'a> {
         };
         let ready = self.readiness.require("model");
         let outputs = reconciler::Outputs { snapshots, contents, heartbeat, compiled, active_state, ready };
-        let mut reconciler = Reconciler::open(self.settings.clone(), state_files, outputs, self.metrics.clone())?;
+        let reconciler = Reconciler::open(self.settings.clone(), state_files, outputs, self.metrics.clone())?;
+        let mut reconciler = reconciler.with_public_dns(options.public_dns);
         let is_in_pod = matches!(self.config.object_source()?, ObjectSource::Kubernetes(_));
         if is_in_pod {
             reconciler = reconciler.with_replicas();

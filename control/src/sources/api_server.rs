@@ -116,6 +116,8 @@ pub struct Source {
     /// The objects of the Gateway API with their statuses.
     gateway_updates: watch::Sender<Option<gateway_api::UpdatesByName>>,
     ingress_updates: watch::Sender<Arc<ingress_status::Updates>>,
+    /// The addresses of the ingress's load balancer, as the reconciler knows them.
+    ingress_addresses: Option<isthmus_mesh::public_dns::Target>,
     /// When the state is to be written to disk. `None` if it is there.
     persist_at: Option<Instant>,
 }
@@ -165,6 +167,7 @@ impl Source {
             ambient: AmbientChannels::default(),
             gateway_updates: watch::Sender::new(None),
             ingress_updates: watch::Sender::default(),
+            ingress_addresses: None,
             persist_at,
         })
     }
@@ -313,7 +316,17 @@ impl Source {
         if changed && policies && self.loaded {
             self.persist_within(PERSIST_DELAY);
         }
+        self.publish_ingress_addresses().await;
         changed
+    }
+
+    /// The status of a Service is no document, so a new address does not count as a change.
+    async fn publish_ingress_addresses(&mut self) {
+        let addresses = ingress_status::public_addresses(&self.cache);
+        if addresses != self.ingress_addresses {
+            self.ingress_addresses.clone_from(&addresses);
+            self.reconciler.call(|reconciler| reconciler.set_ingress_addresses(addresses)).await;
+        }
     }
 
     /// Parses the documents if they or the readers of their Secrets have changed. Returns true if it did. The reviews come

@@ -14,6 +14,7 @@ mod mesh;
 mod operations;
 pub mod overview;
 mod programs;
+mod public_dns;
 mod readiness;
 mod rollouts;
 mod services;
@@ -25,7 +26,7 @@ use schemars::JsonSchema;
 
 pub use self::{
     config::*, costs::*, events::*, failover::*, federation::*, frozen::*, link_finding::*, mesh::*, operations::*,
-    programs::*, readiness::*, rollouts::*, services::*, session::*, trace::*, trust::*,
+    programs::*, public_dns::*, readiness::*, rollouts::*, services::*, session::*, trace::*, trust::*,
 };
 
 /// The body of each route.

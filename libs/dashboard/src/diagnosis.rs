@@ -19,6 +19,7 @@
 //! | `programs` | programs that keep crashing, and failed jobs |
 //! | `services` | unhealthy endpoints, and exports that disagree |
 //! | `public_hosts` | public certificates that are invalid, or expire |
+//! | `public_dns` | public names that some or all of their clusters do not serve |
 //! | `standbys` | standbys that would fail, or lack a guard |
 //! | `unprotected` | requests that have moved to a cluster without a guard |
 
@@ -33,6 +34,7 @@ mod latency;
 mod links;
 mod policies;
 pub(crate) mod programs;
+mod public_dns;
 mod public_hosts;
 mod reported;
 mod requests;
@@ -126,6 +128,7 @@ impl Diagnosis {
         symptoms.extend(policies::symptoms(state));
         symptoms.extend(incidents::symptoms(state));
         symptoms.extend(public_hosts::symptoms(state));
+        symptoms.extend(public_dns::symptoms(state));
         // What is open now needs no forecast.
         let open =
             self.of_guards.iter().map(|one| Subject { kind: ProblemKind::StandbyUnprotected, ..one.subject.clone() });

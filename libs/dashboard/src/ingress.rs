@@ -1,17 +1,21 @@
 //! Whether the ingress of another cluster would take the visitors of a host. The forecast asks that for a cluster that is
-//! lost, and control for a cluster that is drained.
+//! lost, and control for a cluster that is drained, or whose ingress is a name server.
 
 mod drain;
 pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
+mod zone;
 
 use isthmus_mesh::{
     public_host::{Obstacle, PublicHost, PublicHosts, is_within},
     request::route::HostTable,
 };
 
-pub use self::drain::{Alternative, withdrawal};
+pub use self::{
+    drain::{Alternative, withdrawal},
+    zone::{Standing, ZonePeer, steer},
+};
 
 /// What a cluster would do with the visitors of another cluster's host.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -48,13 +52,17 @@ impl<'a> HostIndex<'a> {
         }
     }
 
+    /// Returns the host under which the cluster lists a name.
+    fn get(&self, name: &str) -> Option<&'a PublicHost> {
+        // A wildcard has no TCP ports, and it says nothing if the exact host may have been cut off.
+        let may_match_wildcard = self.is_complete && PublicHost::port_in(name).is_none();
+        self.by_name.get(name).copied().filter(|own| own.name == name || may_match_wildcard)
+    }
+
     /// Returns what the cluster would do with the visitors of `wanted`.
     #[must_use]
     pub fn takes(&self, wanted: &PublicHost) -> Takeover<'a> {
-        // A wildcard has no TCP ports, and it says nothing if the exact host may have been cut off.
-        let may_match_wildcard = self.is_complete && PublicHost::port_in(&wanted.name).is_none();
-        let found = self.by_name.get(&wanted.name).filter(|own| own.name == wanted.name || may_match_wildcard);
-        let Some(&own) = found else {
+        let Some(own) = self.get(&wanted.name) else {
             return if self.is_complete { Takeover::Lacks } else { Takeover::Unknown };
         };
         match own.obstacle {

@@ -15,6 +15,7 @@
 //! | `declines` | the services whose pods decline requests, over the last windows |
 //! | `assessment` | what is wrong, from what all observers see |
 //! | [`ingress`] | which clusters would take the visitors of a host |
+//! | `zones` | which clusters serve each public name |
 //! | `simulation` | where requests would go without some clusters, and what they would meet there |
 //! | `diagnosis` | why it is wrong |
 //! | [`series`] | the format of past values |
@@ -42,6 +43,7 @@ mod state;
 pub mod summary;
 mod views;
 mod words;
+mod zones;
 
 pub use self::{
     budgets::Budgets,

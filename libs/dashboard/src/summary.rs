@@ -15,6 +15,7 @@ mod encoded_catalog;
 mod incident;
 mod inventory;
 mod part;
+mod public_dns;
 mod public_hosts;
 mod rehearsal;
 mod reported;

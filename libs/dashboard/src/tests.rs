@@ -5,6 +5,7 @@ mod costs;
 mod incidents;
 mod machines;
 mod problems;
+mod public_dns;
 mod readiness;
 pub(crate) mod sample;
 mod stories;

@@ -7,6 +7,7 @@ pub(crate) mod costs;
 pub(crate) mod graph;
 pub(crate) mod policies;
 pub(crate) mod programs;
+pub(crate) mod public_dns;
 pub(crate) mod readiness;
 pub(crate) mod services;
 pub(crate) mod simulation;

@@ -8,7 +8,10 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_inject::values::Istio;
-use isthmus_mesh::model::ingress::{GatewayNames, IngressNamespace};
+use isthmus_mesh::{
+    model::ingress::{GatewayNames, IngressNamespace},
+    public_dns::Target,
+};
 use isthmus_runtime::drain::Drain;
 use kube::{Client, api::Patch};
 use serde_json::{Value, json};
@@ -54,6 +57,12 @@ impl Updates {
     fn outdated(&self) -> impl Iterator<Item = &ObjectStatus> {
         self.ingresses.iter().filter(|ingress| ingress.load_balancer != self.addresses)
     }
+}
+
+/// Returns where visitors reach the mesh's ingress. `None`: it has no load balancer.
+#[must_use]
+pub fn public_addresses(cache: &Cache) -> Option<Target> {
+    Target::of_load_balancer(own_service(cache)?.load_balancer.iter().map(|(_, address)| address.as_str()))
 }
 
 /// Returns the Service of the mesh's ingress. In Istio's namespaces, only its labels tell it from that of Istio.

@@ -96,6 +96,12 @@ impl Operations {
         drained
     }
 
+    /// Returns the actions on the local cluster, each with the time for which it has been in force.
+    pub(crate) fn of_local_cluster(&self, now: Duration) -> impl Iterator<Item = (&Action, Duration)> {
+        let actions = self.effective(now).map(|active| (&active.operation.action, active.elapsed));
+        actions.filter(|(action, _)| *action.cluster() == self.local_cluster)
+    }
+
     /// Returns the operations that affect this cluster's traffic to a service.
     pub fn affecting(&self, now: Duration, service: &ServiceName) -> impl Iterator<Item = &Operation> {
         self.effective(now).map(|active| active.operation).filter(move |operation| operation.action.affects(service))

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_dashboard::summary::Content as _;
-use isthmus_mesh::public_host::{Certificate, Obstacle, PublicHost, PublicHosts};
+use isthmus_mesh::{
+    public_dns::{Health, Settings},
+    public_host::{Certificate, Obstacle, PublicHost, PublicHosts},
+};
 
 /// The most proxies whose reports are kept.
 const MAX_PROXIES: usize = 256;
@@ -28,6 +31,8 @@ struct Reported {
     /// The hash of the encoded hosts. `None`: they are too old to count.
     version: Option<u64>,
     hosts: PublicHosts,
+    /// `None`: it is no name server.
+    names: Option<Health>,
     at_ms: u64,
     connected_at_ms: u64,
 }
@@ -64,6 +69,25 @@ impl Reports {
         reported.stream = stream;
         reported.at_ms = now_ms;
         reported.connected_at_ms = now_ms;
+    }
+
+    /// Adds the names of the public zone to the report that was just recorded.
+    pub(super) fn record_names(&mut self, proxy: &Proxy, json: &[u8]) {
+        let Some(reported) = self.by_proxy.get_mut(proxy) else { return };
+        // A proxy that answers no queries sends no bytes.
+        let names = (json.len() <= MAX_BYTES).then(|| serde_json::from_slice::<Health>(json).ok()).flatten();
+        reported.names = names.filter(|names| names.len() <= Settings::MAX_NAMES);
+    }
+
+    /// Returns the health of each name. Of the replicas, the one in the worst state counts.
+    pub(super) fn name_health(&self) -> Option<Health> {
+        let alive = self.by_proxy.values().filter(|reported| reported.version.is_some());
+        alive.filter_map(|reported| reported.names.clone()).reduce(|mut sum, names| {
+            for (name, health) in names {
+                sum.entry(name).and_modify(|known| *known = known.and(health)).or_insert(health);
+            }
+            sum
+        })
     }
 
     /// Forgets the proxies that are gone. Returns true if the sum may have changed since the last call.

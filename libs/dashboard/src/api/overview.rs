@@ -9,6 +9,7 @@ use super::{
     events::Level,
     failover::Activity,
     mesh::{Attention, Cluster, Link, Totals, Traffic},
+    public_dns::PublicZone,
 };
 
 /// The state of the whole mesh.
@@ -40,6 +41,9 @@ pub struct Mesh {
     pub activities: Vec<Activity>,
     /// What needs a person soon.
     pub attention: Vec<Attention>,
+    /// The zones that ingresses serve, that of the answering cluster first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_zones: Vec<PublicZone>,
 }
 
 /// The situation of the mesh in words.
@@ -168,6 +172,10 @@ pub enum ProblemKind {
     GuardFailing,
     /// A certificate of an ingress is missing, is not valid now, or does not cover its host.
     PublicCertificateInvalid,
+    /// No listed cluster serves a public name.
+    PublicNameUnserved,
+    /// A listed cluster does not answer for a public zone, cannot serve one of its hosts, or has other values.
+    PublicNameDegraded,
     /// A program keeps crashing, or a job has failed.
     ProgramFailing,
     /// An application has stopped answering, or its answers come after their callers have given up.

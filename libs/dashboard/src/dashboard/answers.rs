@@ -15,7 +15,7 @@ use crate::{
     summary::{self, Part},
     views::{
         activities::activities, attention::attention, clusters, costs::costs, graph, policies::policies, programs,
-        readiness::Snapshot, services, simulation, situation::situation, trust::trust,
+        public_dns::public_zones, readiness::Snapshot, services, simulation, situation::situation, trust::trust,
     },
     words::clip,
 };
@@ -43,6 +43,7 @@ impl Dashboard {
             traffic: clusters::traffic(state),
             activities,
             attention: attention(state),
+            public_zones: public_zones(state),
         }
     }
 

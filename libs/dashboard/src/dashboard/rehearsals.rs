@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_mesh::{name::ClusterName, public_host::PublicHosts, readiness::Finding};
+use isthmus_mesh::{name::ClusterName, public_dns, public_host::PublicHosts, readiness::Finding};
 
 use super::Dashboard;
 use crate::summary::{Part, Rehearsal};
@@ -30,5 +30,11 @@ impl Dashboard {
     pub fn public_hosts(&self) -> BTreeMap<ClusterName, Part<PublicHosts>> {
         let received = self.state.received.iter();
         received.map(|(name, received)| (name.clone(), received.annexes.public_hosts.clone())).collect()
+    }
+
+    /// Returns the report on a public zone in the last summary of each cluster.
+    pub fn zone_reports(&self) -> BTreeMap<ClusterName, Part<public_dns::Report>> {
+        let received = self.state.received.iter();
+        received.map(|(name, received)| (name.clone(), received.annexes.public_dns.clone())).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! The parts that follow an encoded [`super::Summary`] as further fields. Releases before 0.5.0 neither send nor read them.
 
-use isthmus_mesh::public_host::PublicHosts;
+use isthmus_mesh::{public_dns, public_host::PublicHosts};
 use prost::Message;
 
 use super::{
@@ -25,6 +25,8 @@ pub struct Annexes {
     pub public_hosts: Part<PublicHosts>,
     /// What it cannot use in `cacerts`.
     pub authority_faults: Part<AuthorityFaults>,
+    /// Its part of a public zone.
+    pub public_dns: Part<public_dns::Report>,
 }
 
 /// It continues the envelope of the summary.
@@ -38,16 +40,19 @@ struct Envelope {
     public_hosts: Vec<u8>,
     #[prost(bytes, tag = "6")]
     authority_faults: Vec<u8>,
+    #[prost(bytes, tag = "7")]
+    public_dns: Vec<u8>,
 }
 
 impl Annexes {
     /// Encodes them in the room that the summary leaves. Receivers treat what is cut off as not known.
     pub(super) fn encode(&self, mut room: usize) -> Vec<u8> {
         let authority_faults = fit(&self.authority_faults, &mut room);
+        let public_dns = fit(&self.public_dns, &mut room);
         let public_hosts = fit(&self.public_hosts, &mut room);
         let rehearsal = fit(&self.rehearsal, &mut room);
         let inventory = fit(&self.inventory, &mut room);
-        Envelope { inventory, rehearsal, public_hosts, authority_faults }.encode_to_vec()
+        Envelope { inventory, rehearsal, public_hosts, authority_faults, public_dns }.encode_to_vec()
     }
 
     /// Reads them from the next summary of the same cluster.
@@ -58,6 +63,7 @@ impl Annexes {
             rehearsal: self.rehearsal.decode_next(&envelope.rehearsal)?,
             public_hosts: self.public_hosts.decode_next(&envelope.public_hosts)?,
             authority_faults: self.authority_faults.decode_next(&envelope.authority_faults)?,
+            public_dns: self.public_dns.decode_next(&envelope.public_dns)?,
         })
     }
 }

@@ -167,6 +167,8 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         ProblemKind::Unprotected => sentence(&services, IS, UNGUARDED),
         ProblemKind::PublicCertificateInvalid => sentence(&clusters, HAS, "an invalid public certificate"),
         ProblemKind::PublicCertificateExpiring => sentence(&clusters, HAS, "a public certificate that expires soon"),
+        ProblemKind::PublicNameUnserved => Some("No cluster serves a public name.".into()),
+        ProblemKind::PublicNameDegraded => sentence(&clusters, HAS, "a problem with a public name"),
         ProblemKind::GuardFailing => sentence(&services, HAS, "a failing guard"),
         ProblemKind::PolicyRejected => sentence(&clusters, HAS, "a rejected policy"),
         ProblemKind::SpillRefused => sentence(&services, HAS, "a standby that refuses its requests"),
