@@ -4,6 +4,7 @@
 pub(crate) mod drain;
 mod headers;
 mod http;
+pub(crate) mod name_server;
 pub(crate) mod report;
 pub(crate) mod serving;
 mod session;

@@ -11,7 +11,7 @@ use isthmus_runtime::{
     enrolment, feed, metrics,
     readiness::{Condition, Readiness},
 };
-use tokio::runtime::Builder;
+use tokio::{runtime::Builder, sync::watch};
 
 use crate::{
     config::{
@@ -23,6 +23,7 @@ use crate::{
     error::Error,
     inbound::{application_metrics::Scraper, probes},
     ingress,
+    metrics::catalog,
     outbound::dns,
     protocol::http_server::DRAIN_PROPAGATION,
     security::jwks,
@@ -106,6 +107,7 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
         admin = admin.commands(faults.routes());
     }
     let running = ingress::serving::Running::default();
+    let dns_queries = config.ingress.as_ref().map(|_| catalog::PUBLIC_DNS_QUERIES.register(&registry)).transpose()?;
     if config.ingress.is_some() {
         admin = admin.health(ingress::serving::routes(Arc::clone(&running), readiness.clone()));
     }
@@ -142,7 +144,11 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
     tokio::spawn(control_client::follow_feed(Arc::clone(&shared), updates, dump, has_feed));
     tokio::spawn(trace::serve_control(reporter.trace_calls(), trace_sender));
     tokio::spawn(control_client::register(Arc::clone(&shared), readiness, reporter.clone(), drain.clone()));
-    tokio::spawn(ingress::report::run(Arc::clone(&shared), reporter.clone(), certificates.clone()));
+    let (name_health, reported_names) = watch::channel(None);
+    if let Some(queries) = dns_queries {
+        tokio::spawn(ingress::name_server::run(Arc::clone(&shared), reporter.connected(), queries, name_health));
+    }
+    tokio::spawn(ingress::report::run(Arc::clone(&shared), reporter.clone(), certificates.clone(), reported_names));
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));
     if let Some(condition) = has_istio_certificate {
         tokio::spawn(Arc::clone(&shared).renew_istio_certificate(certificates));

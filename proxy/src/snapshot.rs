@@ -58,6 +58,7 @@ use isthmus_mesh::{
     model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
     name::{EndpointId, HostScope, ServiceName},
     persistent_map::PersistentMap,
+    public_dns::{Steering, SteeringMember},
     request::{external_hosts::ExternalHosts, ingress::Withdrawal, route::RouteTable, spill::Experience},
 };
 use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
@@ -261,6 +262,11 @@ impl Snapshot {
     /// Returns the hosts for which a drain of the local cluster counts.
     pub(crate) fn withdrawal(&self) -> Withdrawal {
         self.others.get(Drained::KEY).and_then(|body| serde_json::from_slice(&body.json()).ok()).unwrap_or_default()
+    }
+
+    /// Returns the public zone of the local cluster.
+    pub(crate) fn public_dns(&self) -> Option<Steering> {
+        serde_json::from_slice::<SteeringMember>(&self.others.get(Drained::KEY)?.json()).ok()?.public_dns
     }
 
     /// Returns which open connections to a service are closed.

@@ -1,4 +1,4 @@
-//! Tells control the hosts of an ingress, and keeps the metric of its certificates. The hosts are looked at again only
+//! Tells control the hosts and the public names of an ingress, and keeps the metric of its certificates. The hosts are looked at again only
 //! when the configuration, their visitors or the validity of a certificate have changed.
 
 use std::{
@@ -8,6 +8,7 @@ use std::{
 };
 
 use isthmus_mesh::{
+    public_dns::Health,
     public_host::{Certificate, PublicHosts},
     request::ingress::serving,
 };
@@ -16,6 +17,7 @@ use isthmus_runtime::{
     feed::{Report, Reporter},
     wall_clock::unix_ms,
 };
+use tokio::sync::watch;
 
 use super::state::State;
 use crate::{config::Config, tls::servers::Port, worker::Shared};
@@ -62,16 +64,21 @@ impl Survey {
 }
 
 /// Reports until the drain. Other proxies than ingresses report nothing.
-pub(crate) async fn run(shared: Arc<Shared>, reporter: Reporter, certificates: Certificates) {
+pub(crate) async fn run(
+    shared: Arc<Shared>,
+    reporter: Reporter,
+    certificates: Certificates,
+    names: watch::Receiver<Option<Health>>,
+) {
     if !has_visitors(&shared.config) {
         return;
     }
     shared.until_configured().await;
-    shared.drain.unless_draining(follow(&shared, &reporter, &certificates)).await;
+    shared.drain.unless_draining(follow(&shared, &reporter, &certificates, names)).await;
     // Its health checks fail from now on, however long its connections last.
     let mut none = PublicHosts::default();
     none.is_complete = true;
-    send(&reporter, &none);
+    send(&reporter, &none, None);
 }
 
 /// An egress gateway is the same proxy, but its hosts belong to others.
@@ -79,13 +86,19 @@ fn has_visitors(config: &Config) -> bool {
     config.ingress.is_some() && !config.labels.get("istio").is_some_and(|role| role.contains("egress"))
 }
 
-async fn follow(shared: &Shared, reporter: &Reporter, certificates: &Certificates) {
+async fn follow(
+    shared: &Shared,
+    reporter: &Reporter,
+    certificates: &Certificates,
+    mut names: watch::Receiver<Option<Health>>,
+) {
     let mut connected = reporter.connected();
     let mut window_began = Instant::now();
     let mut rates = BTreeMap::new();
     let mut last: Option<Survey> = None;
     loop {
         let mut must_send = connected.borrow_and_update().has_changed();
+        must_send |= names.borrow_and_update().has_changed();
         if window_began.elapsed() >= WINDOW {
             rates = shared.visitors.take_rates(window_began.elapsed());
             window_began = Instant::now();
@@ -101,7 +114,7 @@ async fn follow(shared: &Shared, reporter: &Reporter, certificates: &Certificate
             last = Some(next);
         }
         if let Some(survey) = last.as_ref().filter(|_| must_send) {
-            send(reporter, &survey.hosts);
+            send(reporter, &survey.hosts, names.borrow().as_ref());
         }
         tokio::time::sleep(INTERVAL).await;
     }
@@ -116,9 +129,14 @@ fn show_expiry(certificates: &Certificates, first_to_expire: Option<&Certificate
     }
 }
 
-fn send(reporter: &Reporter, hosts: &PublicHosts) {
-    match serde_json::to_vec(hosts) {
-        Ok(public_hosts) => reporter.report(Report { public_hosts, ..Report::default() }),
+fn send(reporter: &Reporter, hosts: &PublicHosts, names: Option<&Health>) {
+    let encode = || {
+        let public_hosts = serde_json::to_vec(hosts)?;
+        let public_names = names.map(serde_json::to_vec).transpose()?.unwrap_or_default();
+        serde_json::Result::Ok(Report { public_hosts, public_names, ..Report::default() })
+    };
+    match encode() {
+        Ok(report) => reporter.report(report),
         Err(error) => tracing::error!(%error, "the hosts of the ingress cannot be encoded"),
     }
 }
