@@ -196,6 +196,19 @@ ingress:
       - {name: status-port, port: 15021, targetPort: 15021, protocol: TCP}
       - {name: http, port: 80, targetPort: 8080, protocol: TCP}
       - {name: https, port: 443, targetPort: 8443, protocol: TCP}
+  # Makes the ingress a name server for public names that fail over (docs/failover/public-dns.md). Give each listed cluster
+  # the same zone, clusters, names and ttl.
+  dns:
+    # The zone that you delegate, such as edge.example.com. With a zone, the Service gains port 53 for UDP and TCP.
+    zone: ""
+    # Up to 8 clusters, each with the name in its NS record, such as us-east: ingress.us-east.example.com.
+    clusters: {}
+    # Up to 64 names in the zone, each with the host whose health decides, such as www: www.example.com.
+    names: {}
+    # How long resolvers keep an answer, from 1s to 1h.
+    ttl: 20s
+    # Up to 8 addresses or one name at which visitors reach this cluster. The default is the Service's load balancer.
+    addresses: []
   resources:
     requests: {cpu: 100m, memory: 64Mi}
     limits: {memory: 1Gi}

@@ -19,7 +19,10 @@ type Family = fn(&str, &[Value]) -> Option<Value>;
 
 const FAMILIES: [(Family, &str); 5] = [
     (logic, "add default empty int ternary"),
-    (strings, "base contains hasPrefix hasSuffix lower nindent quote replace sha256sum toString trim trimPrefix trunc"),
+    (
+        strings,
+        "base contains hasPrefix hasSuffix lower nindent quote regexMatch replace sha256sum toString trim trimPrefix trimSuffix trunc",
+    ),
     (lists, "append concat first has last list prepend sortAlpha uniq"),
     (maps, "deepCopy dict dig get hasKey lookup merge mergeOverwrite omit pick set"),
     (formats, "fromJson fromJsonArray fromYaml toJson toYaml"),
@@ -78,6 +81,7 @@ fn strings(name: &str, arguments: &[Value]) -> Option<Value> {
         }
         ("quote", [Nil]) => "".into(),
         ("quote", [value]) => serde_json::to_string(&value.to_string()).ok()?.into(),
+        ("regexMatch", [Text(pattern), Text(text)]) => Bool(regex::Regex::new(pattern).ok()?.is_match(text)),
         ("replace", [Text(old), Text(new), Text(text)]) => text.replace(&**old, new).into(),
         ("sha256sum", [Text(text)]) => digest(&SHA256, text.as_bytes())
             .as_ref()
@@ -88,6 +92,7 @@ fn strings(name: &str, arguments: &[Value]) -> Option<Value> {
         ("toString", [value]) => value.to_string().into(),
         ("trim", [Text(text)]) => text.trim().into(),
         ("trimPrefix", [Text(prefix), Text(text)]) => text.strip_prefix(&**prefix).unwrap_or(text).into(),
+        ("trimSuffix", [Text(suffix), Text(text)]) => text.strip_suffix(&**suffix).unwrap_or(text).into(),
         ("trunc", [Int(length), Text(text)]) => text.get(..text.len().min(usize::try_from(*length).ok()?))?.into(),
         _ => return None,
     })

@@ -206,6 +206,14 @@ const INGRESS_SERVICE: [&str; 6] = [
     "ingress.service.loadBalancerIP=192.0.2.7",
     "ingress.service.loadBalancerSourceRanges=10.0.0.0/8",
 ];
+const PUBLIC_DNS: [&str; 6] = [
+    "ingress.enabled=true",
+    "ingress.dns.zone=Edge.Example.com.",
+    r#"ingress.dns.clusters={"us-east": "east.example.com", "west": "west.example.com."}"#,
+    r#"ingress.dns.names={"www": "www.example.com", "API.v1": "api.example.com"}"#,
+    "ingress.dns.ttl=1m",
+    "ingress.dns.addresses=192.0.2.1,2001:db8::1",
+];
 /// Settings of the node agent.
 const NODE_SETTINGS: [&str; 12] = [
     "node.enabled=true",
@@ -245,7 +253,13 @@ pub fn cases() -> Vec<Vec<Setting>> {
     let of_ambient = [of_node.clone(), parse(&AMBIENT_SETTINGS)].concat();
     let under_helm_names =
         parse(&["ingress.enabled=true", r#"meshConfig={"ingressNames": {"name": "istio-ingress"}}"#]);
-    CASES.map(parse).into_iter().chain(of_proxies).chain(types).chain([of_node, of_ambient, under_helm_names]).collect()
+    CASES
+        .map(parse)
+        .into_iter()
+        .chain(of_proxies)
+        .chain(types)
+        .chain([of_node, of_ambient, under_helm_names, parse(&PUBLIC_DNS)])
+        .collect()
 }
 
 #[test]

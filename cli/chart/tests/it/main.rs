@@ -3,6 +3,7 @@
 
 mod cases;
 mod helm_parity;
+mod public_dns;
 mod reference;
 mod templates;
 

@@ -72,6 +72,9 @@ control.yaml: |
   {{- with include "isthmus.istio" . }}
   istio: {{ . }}
   {{- end }}
+  {{- with include "isthmus.publicDns" . }}
+  public_dns: {{ . }}
+  {{- end }}
   # Control creates it and stores it in the Secret isthmus-federation-key.
   federation_key: /var/lib/isthmus/federation/key.der
   member: isthmus-federation.isthmus-system.svc:15050

@@ -67,6 +67,18 @@ spec:
   {{- if and $names.ofHelm (eq (toJson $written) (toJson (list "status-port:15021" "http:8080" "https:8443"))) }}
   {{- $spec = set $spec "ports" $direct }}
   {{- end }}
+  {{- if and (eq $component "ingress") (include "isthmus.publicDns" $) }}
+  {{- /* The same load balancer carries queries and visitors, so that it stops answering when it fails them. */}}
+  {{- $ports := get $spec "ports" }}
+  {{- range $port := $ports }}
+  {{- if or (eq (int $port.port) 53) (has (get $port "name") (list "dns" "dns-tcp")) }}
+  {{- fail "ingress.dns adds port 53 as dns and dns-tcp; remove that port and those names from ingress.service.ports" }}
+  {{- end }}
+  {{- end }}
+  {{- $ports = append $ports (dict "name" "dns" "port" 53 "targetPort" 15053 "protocol" "UDP") }}
+  {{- $ports = append $ports (dict "name" "dns-tcp" "port" 53 "targetPort" 15053 "protocol" "TCP") }}
+  {{- $spec = set $spec "ports" $ports }}
+  {{- end }}
   {{- range $field, $value := $spec }}
   {{- if $value }}
   {{ $field }}: {{ toJson $value }}
