@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`open`] | `isthmus dashboard` |
 //! | [`relay`], [`owner`], [`upstream`] | serves the page to one user of this machine, and adds the user's login to its requests |
-//! | [`headline`], [`links`] | the first lines of `isthmus status` |
+//! | [`headline`], [`links`], [`public_names`] | the first lines of `isthmus status` |
 //! | [`traffic`], [`tables`] | `isthmus top` and `edges` |
 //! | [`costs`] | `isthmus traffic` |
 
@@ -13,6 +13,7 @@ pub mod headline;
 pub mod links;
 pub mod open;
 mod owner;
+pub mod public_names;
 mod relay;
 mod tables;
 pub mod traffic;

@@ -23,7 +23,7 @@ use isthmus_output::{
 };
 use serde_json::{Value, json};
 
-use crate::dashboard::{headline, links};
+use crate::dashboard::{headline, links, public_names};
 
 const COLUMNS: [Column; 5] = [
     ("CLUSTER", |row| field(row, "cluster")),
@@ -52,6 +52,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     }
     let mesh = headline::find_among(&controls).await;
     let mut tables = mesh.as_ref().map(links::render).unwrap_or_default();
+    tables += &mesh.as_ref().map(public_names::render).unwrap_or_default();
     tables += &(table::render(&Value::Array(rows), &COLUMNS)? + "\n");
     let mut unknown = Situation::default();
     unknown.level = Level::Warning;

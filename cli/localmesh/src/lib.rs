@@ -49,6 +49,7 @@ pub mod mesh_file;
 pub mod plan;
 #[cfg(target_os = "linux")]
 pub mod program_report;
+pub mod public_dns;
 pub mod state;
 pub mod status;
 pub mod stop;

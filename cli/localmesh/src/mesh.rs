@@ -108,6 +108,9 @@ impl Mesh {
         let network = EmulatedNetwork::for_plan(&plan)?;
         let mode = state.record_plan(&plan)?;
         config_files::write(&plan, &state)?;
+        if let Some(settings) = &file.public_dns {
+            crate::public_dns::write(settings, &plan, &state)?;
+        }
         file.write_config(&state)?;
         let supervisor = Supervisor::start(binary, state.clone(), vec![]);
         plan.processes().into_iter().for_each(|process| supervisor.add_or_adopt(process, children));

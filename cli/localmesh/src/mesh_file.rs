@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `source`, `format`, `shapes`, `explanations` | the file as it is written, and its mistakes |
 //! | `program`, `command`, `variables`, `order` | a checked program, and the order of the starts |
+//! | `ingress` | the ingresses, and their public zone |
 //! | `programs`, `deployment`, `reload` | the programs of a running mesh |
 
 mod command;
@@ -11,6 +12,7 @@ mod config_check;
 mod deployment;
 mod explanations;
 mod format;
+mod ingress;
 mod order;
 mod program;
 mod programs;
@@ -28,6 +30,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use isthmus_mesh::public_dns::Settings;
 use isthmus_runtime::disk::{make_dir, write_atomic};
 use serde_json::{Value, json};
 
@@ -43,6 +46,7 @@ pub(crate) use self::{programs::Programs, reload::ReloadRequest};
 use crate::{
     address_plan::NetworkMode,
     plan::{ClusterPlan, Plan, bookinfo, workload_spec::WorkloadSpec},
+    public_dns,
     state::StateDir,
     workloads::files,
 };
@@ -63,6 +67,8 @@ pub struct MeshFile {
     clusters: Vec<ClusterPlan>,
     /// True if every cluster has an ingress.
     has_ingress: bool,
+    /// The zone that the ingresses serve.
+    pub(crate) public_dns: Option<Settings>,
     /// In the order of their starts.
     programs: Vec<Program>,
     /// The texts that every cluster gets as its configuration, by file name.
@@ -76,6 +82,14 @@ impl MeshFile {
     /// Fails with the first mistake and its line.
     pub fn load(path: &Path) -> Result<Self> {
         Self::load_with(path, &|name| std::env::var(name).ok())
+    }
+
+    /// Returns what the demo has beside its plan: a public name, if it has ingresses.
+    ///
+    /// # Errors
+    /// Fails if the name of a cluster does not fit into DNS.
+    pub fn of_demo(plan: &Plan) -> Result<Self> {
+        Ok(Self { public_dns: public_dns::of_demo(plan).map_err(anyhow::Error::msg)?, ..Self::default() })
     }
 
     fn load_with(path: &Path, inherited: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
@@ -148,7 +162,10 @@ impl MeshFile {
             Ok(())
         })?;
         document.clusters.value.iter().try_for_each(|entry| at(entry, |entry| self.add_cluster(&entry.0)))?;
-        self.has_ingress = document.ingress;
+        if let Some(entry) = &document.ingress {
+            self.has_ingress = at(entry, ingress::is_wanted)?;
+            self.public_dns = ingress::zone(&entry.value, &self.clusters)?;
+        }
         let entries: Vec<_> = document.programs.iter().map(|entry| &entry.0).collect();
         self.programs = order::sort(self.read_programs(&entries, variables)?, &entries)?;
         document.config.iter().try_for_each(|path| at(path, |path| self.add_config(path)))

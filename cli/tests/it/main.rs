@@ -17,6 +17,7 @@ mod host;
 mod inject;
 mod install;
 mod link;
+mod public_dns;
 mod reference;
 mod run;
 mod support;

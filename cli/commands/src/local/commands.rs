@@ -15,7 +15,10 @@ use isthmus_mesh::name::ClusterName;
 use isthmus_output::{OutputArgs, stdout, table};
 use serde_json::Value;
 
-use crate::{dashboard::headline, local::live_view};
+use crate::{
+    dashboard::{headline, public_names},
+    local::live_view,
+};
 
 /// How long `isthmus down` waits for a mesh that no longer answers. Its programs may take longer to stop.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -49,10 +52,14 @@ pub async fn stop_mesh(state: &StateDir) -> Result<String> {
 /// Runs `isthmus status`.
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
-    let situation = headline::find(&MeshTarget::Local(state.clone())).await.map(|mesh| mesh.summary);
+    let mesh = headline::find(&MeshTarget::Local(state.clone())).await;
+    let situation = mesh.as_ref().map(|mesh| &mesh.summary);
     if !output.is_table() {
         if let Some(fields) = response.as_object_mut() {
             fields.insert("summary".into(), serde_json::to_value(situation)?);
+            if let Some(mesh) = mesh.as_ref().filter(|mesh| !mesh.public_zones.is_empty()) {
+                fields.insert("public_zones".into(), serde_json::to_value(&mesh.public_zones)?);
+            }
         }
         stdout::write_line(output.document(&response)?);
         return Ok(());
@@ -70,7 +77,8 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
         ("PID", |row| table::field(row, "pid")),
         ("RESTARTS", |row| table::field(row, "restarts")),
     ];
-    headline::print_with(situation.as_ref(), &(live_view::render(&status) + &table::render(&rows, &columns)? + "\n"));
+    let names = mesh.as_ref().map(public_names::render).unwrap_or_default();
+    headline::print_with(situation, &(live_view::render(&status) + &names + &table::render(&rows, &columns)? + "\n"));
     Ok(())
 }
 

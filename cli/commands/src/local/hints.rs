@@ -12,6 +12,7 @@ use isthmus_localmesh::{
         Plan,
         workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
     },
+    public_dns,
     state::StateDir,
 };
 use isthmus_mesh::{model::ingress::TARGET_PORTS, name::ServiceName, ports};
@@ -25,13 +26,14 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
         // The mesh has just written this file, and the other hints hold without it.
         let added = state.added_workloads().unwrap_or_default();
         return format!(
-            "{}{}dashboard: http://{control}:{}/\ntry next:\n{}{}  isthmus clusters; isthmus services; isthmus federation status\n\
+            "{}{}dashboard: http://{control}:{}/\ntry next:\n{}{}{}  isthmus clusters; isthmus services; isthmus federation status\n\
              state and logs: {}\n",
             program_lines(&added),
             ingress_lines(plan),
             ports::DASHBOARD,
             alias_command(state),
             program_commands(&added),
+            public_name_command(plan, state),
             state.path().display()
         );
     }
@@ -54,6 +56,7 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
          \x20 curl -x http://{client}:{proxy} http://reviews.{domain}:9080/reviews/0\n\
          \x20 curl -x http://{client}:{proxy} http://productpage.bookinfo.svc.cluster.local:9080/productpage\n\
          \x20 dig @{control} -p {dns_port} {service}.{domain}\n\
+         {}\
          \x20 isthmus edges --once; isthmus trace curl@{name} {service}.bookinfo\n\
          \x20 isthmus clusters; isthmus services; isthmus endpoints reviews.bookinfo; isthmus proxy-status\n\
          \x20 isthmus failover status; isthmus failover simulate\n\
@@ -64,6 +67,7 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
          {}\
          state and logs: {}; configuration: clusters/<name>/config in it\n",
         alias_command(state),
+        public_name_command(plan, state),
         network_commands(plan, last),
         state.path().display()
     )
@@ -77,6 +81,12 @@ fn ingress_lines(plan: &Plan) -> String {
         Some(format!("ingress of {}: http://{address}:{http}/, and TLS on port {https}\n", cluster.name))
     });
     lines.collect()
+}
+
+/// Returns a query for a public name, if the ingresses serve one.
+fn public_name_command(plan: &Plan, state: &StateDir) -> String {
+    let command = |(address, name)| format!("  dig @{address} -p {} {name}\n", ports::DNS);
+    public_dns::example(plan, state).map(command).unwrap_or_default()
 }
 
 fn programs(added: &[AddedWorkload]) -> impl DoubleEndedIterator<Item = &WorkloadSpec> {

@@ -67,8 +67,9 @@ pub async fn run(state: StateDirArg, up: &UpArgs, options: &UpOptions) -> Result
         // In a new session, neither Ctrl-C nor the end of the terminal stops the mesh.
         let _ = rustix::process::setsid();
     }
+    let file = file.map_or_else(|| MeshFile::of_demo(&plan), Ok)?;
     // The kernel kills a child when the thread that started it ends, so this runs on the main thread.
-    foreground(state, plan, file.unwrap_or_default(), up).await
+    foreground(state, plan, file, up).await
 }
 
 fn initial_plan(up: &UpArgs) -> Result<Plan> {

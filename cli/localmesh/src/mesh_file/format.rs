@@ -1,8 +1,8 @@
 //! A mesh file as it is written (docs/start/mesh-file.md). Values that are checked later keep their lines.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use isthmus_mesh::name::ClusterName;
+use isthmus_mesh::{name::ClusterName, public_dns::DomainName};
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
@@ -24,8 +24,24 @@ pub(super) struct Document {
     pub(super) programs: Vec<Extensible<ProgramEntry>>,
     #[serde(default, deserialize_with = "empty_if_null")]
     pub(super) config: Vec<Spanned<PathBuf>>,
-    #[serde(default)]
-    pub(super) ingress: bool,
+    pub(super) ingress: Option<Spanned<Shape<String, IngressEntry>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct IngressEntry {
+    pub(super) dns: Option<Spanned<DnsEntry>>,
+}
+
+/// The chart's values `ingress.dns`. The addresses are those of the mesh.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DnsEntry {
+    pub(super) zone: DomainName,
+    pub(super) clusters: Option<BTreeMap<ClusterName, DomainName>>,
+    pub(super) names: BTreeMap<DomainName, DomainName>,
+    #[serde(default, deserialize_with = "isthmus_mesh::duration::optional")]
+    pub(super) ttl: Option<Duration>,
 }
 
 impl Document {

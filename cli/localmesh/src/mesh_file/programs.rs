@@ -85,6 +85,7 @@ impl Programs {
         let file = MeshFile::load_with(&self.path, &|name| request.variables.get(name).cloned())?;
         let mut applied = self.begin_change().await;
         ensure!(file.clusters == applied.file.clusters, "the clusters have changed; run `isthmus down` first");
+        ensure!(file.public_dns == applied.file.public_dns, "ingress.dns has changed; run `isthmus down` first");
         let mut steps = vec![];
         // The edit may remove a server together with its policy, which must hold for as long as that server answers.
         applied.stop_outdated(&file, mesh, &mut steps).await?;

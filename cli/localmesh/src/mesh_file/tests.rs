@@ -45,6 +45,26 @@ fn an_ingress_in_every_cluster_does_not_bring_the_demo() {
 }
 
 #[test]
+fn a_public_zone_brings_the_ingresses_and_lists_all_clusters_by_default() {
+    let with = |fields: &str| load(&format!("{VALID}ingress:\n  dns: {{zone: Edge.Shop.test., {fields}}}"));
+    let file = with("names: {www: www.shop.test}").unwrap();
+    assert!(file.plan(1).unwrap().clusters.iter().all(|cluster| cluster.ingress().is_some()));
+    let servers = file.public_dns.unwrap().clusters.into_values().map(|name| name.to_string());
+    assert!(servers.eq(["ingress.east.shop.test", "ingress.west.shop.test"]));
+    for (fields, reason) in [
+        ("names: {}", "ingress.dns.names: list 1 to 64"),
+        ("names: {www: 'https://www.shop.test'}", "not a name in DNS"),
+        ("names: {www: www.shop.test}, clusters: {mars: mars.shop.test}", "mars, which is not in `clusters`"),
+        ("names: {www: www.shop.test}, ttl: 2h", "ingress.dns.ttl"),
+        ("name: {www: www.shop.test}", "unknown field `name`"),
+    ] {
+        let error = with(fields).unwrap_err().to_string();
+        let line = VALID.lines().count() + 2;
+        assert!(error.contains(reason) && error.contains(&format!("mesh.yaml:{line}:")), "{error}");
+    }
+}
+
+#[test]
 fn each_mistake_is_reported_with_its_line() {
     let mistakes = [
         ("[a, b]", "['${HOME}']", 2, "not a region or a zone"),
