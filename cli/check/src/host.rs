@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use isthmus_access::{
     json::{list_at, text_at},
     stored_workloads::{is_healthy, unknown_destinations},
@@ -30,7 +30,7 @@ use crate::{
     certificates, clock,
     finding::{Finding, shorten},
     mesh_status::{self, MeshStatus},
-    problems, udp_buffers,
+    problems, public_dns, udp_buffers,
 };
 
 /// A cluster that has just started has met the others within this time.
@@ -38,6 +38,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
+    if !state.has_host() && state.is_running() {
+        return local_mesh_findings(&state.initial_plan()?).await;
+    }
     let mut findings = cluster_findings(state).await?;
     if let Some(full) = disk::finding(state.path()) {
         // Control may have found the same.
@@ -45,6 +48,26 @@ pub async fn findings(state: &StateDir) -> Result<Vec<Finding>> {
         findings.insert(0, full);
     }
     Ok(findings)
+}
+
+/// Checks a mesh of `isthmus up`, so that a public zone can be rehearsed. `isthmus status` has its processes.
+async fn local_mesh_findings(plan: &Plan) -> Result<Vec<Finding>> {
+    let mut findings = None;
+    for cluster in &plan.clusters {
+        let Ok(mesh) = admin::get_json(control_admin_address(cluster), problems::ROUTE).await else { continue };
+        let status = MeshStatus { mesh: Some(mesh), ..MeshStatus::default() };
+        let findings = findings.get_or_insert_with(|| {
+            let answers = Finding::ok("Control", format!("{} answers for the local mesh", cluster.name));
+            [vec![answers], problems::findings(&status, false)].concat()
+        });
+        // Only a listed cluster has the values of the zone.
+        let of_zone = public_dns::findings(&status).await;
+        if !of_zone.is_empty() {
+            findings.extend(of_zone);
+            break;
+        }
+    }
+    findings.context("no control plane of the local mesh answers; see `isthmus status`")
 }
 
 async fn cluster_findings(state: &StateDir) -> Result<Vec<Finding>> {

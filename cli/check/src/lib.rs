@@ -32,6 +32,7 @@
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
 //! | `leftovers` | a deleted namespace, and a CNI plugin that fails pods |
 //! | `problems` | what `isthmus status` finds in the federation, in clocks, in links, and in the certificates of all clusters |
+//! | `public_dns` | the delegation of the public zone, and the clusters that serve its names |
 //! | `ports` | ports that other pods occupy |
 //! | `live` | real pods that try capture, DNS and calls |
 //! | `host` | a machine that is a cluster: its disk, address, processes, servers and ports |
@@ -63,6 +64,7 @@ mod platform;
 mod ports;
 mod prerequisites;
 mod problems;
+mod public_dns;
 pub mod scope;
 mod selector;
 mod sidecar_startup;
@@ -156,6 +158,7 @@ async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Ve
             findings.extend(loopback::finding(&installed.pods));
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
             findings.extend(problems::findings(&installed.status, true));
+            findings.extend(public_dns::findings(&installed.status).await);
         }
     }
     if args.live {

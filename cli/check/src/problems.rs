@@ -51,6 +51,7 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             "standbyFails" | "standbyUnprotected" => (READINESS, false),
             "unprotected" => (READINESS, true),
             "publicCertificateExpiring" | "publicCertificateInvalid" => (PUBLIC_CERTIFICATES, false),
+            "publicNameUnserved" | "publicNameDegraded" => ("Public DNS", false),
             // The checks of the mesh name these with more detail.
             "noPath" | "noQuorum" => continue,
             // The check of the cluster's DNS says the same.
