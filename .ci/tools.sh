@@ -22,7 +22,10 @@ tool() {
 }
 
 # package NAME VERSION installs a package from PyPI.
-package() (
+package() { pip_install "$1==$2"; }
+
+# pip_install ARGUMENTS... runs `pip install` in the environment of the tools, which it creates if necessary.
+pip_install() (
     make_tools_dir
     # .ci/run installs tools in the background too, and pip has no lock of its own.
     exec 9>"$tools_dir/lock"
@@ -33,8 +36,8 @@ package() (
         hash -r
         python3 -m venv "$tools_dir"
     fi
-    "$tools_dir/bin/pip" install --quiet --disable-pip-version-check "$1==$2" || {
-        echo "$1 $2 was not installed. Check that this machine reaches PyPI, or install the command yourself." >&2
+    "$tools_dir/bin/pip" install --quiet --disable-pip-version-check "$@" || {
+        echo "\"pip install $*\" failed. Check that this machine reaches PyPI, or install the command yourself." >&2
         exit 1
     }
 )
@@ -108,6 +111,16 @@ has_chromium() {
 # Installs the library with which .ci/links reads Markdown.
 markdown_parser() {
     "$tools_dir/bin/python3" -c 'import markdown_it' 2>/dev/null || package markdown-it-py 4.3.0
+}
+
+# Installs MkDocs and its theme, unless the versions of site/requirements.txt are installed already.
+site_packages() {
+    local installed=$tools_dir/lib/site-requirements.txt
+    if ! cmp -s site/requirements.txt "$installed" || ! "$tools_dir/bin/python3" -c 'import mkdocs' 2>/dev/null; then
+        pip_install --requirement site/requirements.txt
+        cp site/requirements.txt "$installed"
+    fi
+    markdown_parser
 }
 
 # trial_release ARGUMENTS... installs what release/build needs to package binaries that exist, and runs it.
