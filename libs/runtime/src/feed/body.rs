@@ -27,6 +27,11 @@ impl Body {
         Some(Self::new(&resource.key(), &serde_json::to_vec(resource).ok()?))
     }
 
+    /// Returns true if the JSON under a key has members that [`Resource`] lacks. Encoding the resource again would lose them.
+    pub(in crate::feed) fn has_later_members(key: &str) -> bool {
+        key == isthmus_mesh::model::Drained::KEY
+    }
+
     /// Returns the key.
     #[must_use]
     pub fn key(&self) -> &str {

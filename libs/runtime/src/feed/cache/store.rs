@@ -235,9 +235,11 @@ fn read_entry(key: &str, value: &Value) -> Option<Entry> {
     let version = value.get("version")?.as_u64()?;
     let resource = value.get("resource")?;
     // Reading from the value itself would compile the model's deserializer a second time.
-    let read = Resource::from_json(resource.to_string().as_bytes()).ok()?;
+    let json = resource.to_string();
+    let read = Resource::from_json(json.as_bytes()).ok()?;
     // The fields have the order in which control writes them, so the bytes are usually the same.
-    let body = Body::encode(&read)?;
+    let body =
+        if Body::has_later_members(key) { Body::new(&read.key(), json.as_bytes()) } else { Body::encode(&read)? };
     (body.key() == key).then_some(Entry { version, body })
 }
 

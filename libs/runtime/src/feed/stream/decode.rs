@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use isthmus_mesh::model::{Drained, Resource, partial};
+use isthmus_mesh::model::{Resource, partial};
 use isthmus_wire::feed::{self as wire, FeedResponse};
 
 use super::{
@@ -73,8 +73,9 @@ fn parse(resource: &wire::Resource) -> Result<Upsert, String> {
 /// Completes a message in which control describes only its own cluster with what is known of other clusters. The result has
 /// version 0, because control has no version of it.
 fn merge_partial(upserts: Vec<Upsert>, removals: Vec<String>, known: &Entries) -> (Vec<Upsert>, Vec<String>) {
-    // What control says of drains is current, and encoding it again would lose the members that its type lacks.
-    let (drained, upserts): (Vec<_>, Vec<_>) = upserts.into_iter().partition(|upsert| &*upsert.key == Drained::KEY);
+    // These have nothing to merge, and must keep their bytes.
+    let (whole, upserts): (Vec<_>, Vec<_>) =
+        upserts.into_iter().partition(|upsert| Body::has_later_members(&upsert.key));
     let upserts: Vec<_> = upserts.into_iter().map(|upsert| upsert.resource).collect();
     let mut keys: BTreeSet<String> = upserts.iter().map(Resource::key).chain(removals.iter().cloned()).collect();
     // Whether other clusters have a service depends on its endpoints. The key of a routing names the callers first.
@@ -87,8 +88,8 @@ fn merge_partial(upserts: Vec<Upsert>, removals: Vec<String>, known: &Entries) -
     });
     let before: BTreeMap<String, Resource> = before.collect();
     let (upserts, removals) = partial::merge_partial(|key| before.get(key), upserts, removals);
-    let drained = drained.into_iter().map(|upsert| Upsert { version: 0, ..upsert });
-    (upserts.into_iter().filter_map(unversioned).chain(drained).collect(), removals)
+    let whole = whole.into_iter().map(|upsert| Upsert { version: 0, ..upsert });
+    (upserts.into_iter().filter_map(unversioned).chain(whole).collect(), removals)
 }
 
 fn unversioned(resource: Resource) -> Option<Upsert> {
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn a_partial_update_keeps_the_later_members_of_a_drain() {
         let body = br#"{"kind":"drained","cluster":"drain-east","servedElsewhere":{"www.test":false}}"#;
-        let upserts = vec![wire::Resource { key: Drained::KEY.into(), version: 2, body: body.to_vec().into() }];
+        let upserts = vec![wire::Resource { key: "drained".into(), version: 2, body: body.to_vec().into() }];
         let message = decode(FeedResponse { upserts, partial: true, ..FeedResponse::default() }, &Entries::default());
         assert_eq!(message.upserts[0].body.json(), body);
     }

@@ -124,3 +124,11 @@ fn half_of_an_update_is_not_stored() {
         assert_eq!(Store::open(dir.path().to_owned()).2.len(), stored, "{name}");
     }
 }
+
+#[test]
+fn a_stored_drain_keeps_its_later_members() {
+    let resource =
+        serde_json::json!({"kind": "drained", "cluster": "drain-east", "servedElsewhere": {"www.test": false}});
+    let entry = read_entry("drained", &serde_json::json!({"version": 7, "resource": resource})).unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&entry.body.json()).unwrap(), resource);
+}
