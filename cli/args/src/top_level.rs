@@ -124,8 +124,8 @@ pub enum Command {
     Diagnostics(DiagnosticsCommand),
     /// Find problems in a Kubernetes cluster, before or after installing the mesh.
     ///
-    /// On a machine that is a cluster, it checks that cluster unless --context is given, and beside `isthmus up` that
-    /// mesh's problems and public zone. Suggests a solution for each problem. Exits with 1 if something does not work.
+    /// On a machine that is a cluster, it checks that cluster unless --context is given. With the --state-dir of a
+    /// running `isthmus up`, or without a Kubernetes context, it checks that mesh's problems and public zone. Suggests a solution for each problem. Exits with 1 if something does not work.
     Check(CheckArgs),
     /// Try DNS and calls, and print the results; `isthmus check --live` runs this in its test pods.
     #[command(hide = true)]

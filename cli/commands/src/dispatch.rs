@@ -127,12 +127,7 @@ async fn dispatch(
         Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command, later).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Check(args) => match state.resolve_for_host() {
-            Ok(state) if !contexts.is_given() && state.has_host() => {
-                isthmus_check::run(&MeshTarget::Local(state), &args).await
-            }
-            _ => isthmus_check::run(&MeshTarget::kubernetes(contexts), &args).await,
-        },
+        Command::Check(args) => isthmus_check::run(&target_of_check(contexts, state), &args).await,
         Command::CheckPod { service } => isthmus_check::run_in_pod(&service).await,
         Command::Migrate(command) => isthmus_migrate::run(contexts, command).await,
         Command::Node(command) => node::run(&MeshTarget::kubernetes(contexts), command).await,
@@ -153,6 +148,17 @@ async fn dispatch(
         | Command::CniPlugin => Err(needs_linux()),
         Command::Completion { .. } | Command::Man { .. } => Ok(()),
     }
+}
+
+fn target_of_check(contexts: ContextArgs, state: StateDirArg) -> MeshTarget {
+    if contexts.is_given() {
+        return MeshTarget::kubernetes(contexts);
+    }
+    let of_host = state.clone().resolve_for_host().ok().filter(|state| state.has_host());
+    // People check a cluster before they install the mesh there, often while the demo still runs.
+    let may_mean_local = !state.is_default() || isthmus_kubernetes::kubectl::kubeconfig::current_context().is_none();
+    let of_up = state.resolve().ok().filter(|state| may_mean_local && state.is_running());
+    of_host.or(of_up).map_or_else(|| MeshTarget::kubernetes(contexts), MeshTarget::Local)
 }
 
 async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand, later: &LaterOptions) -> anyhow::Result<()> {

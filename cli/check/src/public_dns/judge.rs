@@ -13,8 +13,8 @@ const CREATE: &str = "create the records below";
 /// A finding, and the records that would mend it.
 type Judgement = (Finding, Vec<String>);
 
-/// `facts` is the reason if the delegation could not be read.
-pub(super) fn findings(zone: &PublicZone, facts: Result<&Facts, &str>) -> Vec<Finding> {
+/// `facts` is the reason if the delegation could not be read. The faults of the `reported` clusters are left out.
+pub(super) fn findings(zone: &PublicZone, facts: Result<&Facts, &str>, reported: &[&str]) -> Vec<Finding> {
     let judgements = match facts {
         Ok(facts) => {
             let mut judgements = delegation(zone, facts);
@@ -37,13 +37,13 @@ pub(super) fn findings(zone: &PublicZone, facts: Result<&Facts, &str>) -> Vec<Fi
     if let Some(first) = findings.first_mut().filter(|_| !records.is_empty()) {
         first.lines = Some(format!("; The records for {}\n{}", zone.zone, records.join("\n")));
     }
-    findings.extend(unserved(zone));
     if findings.iter().all(|finding| finding.severity == Severity::Note) {
         let servers = zone.name_servers.len();
         let message =
             format!("{} is delegated to its {servers} name servers, which answer over UDP and TCP", zone.zone);
         findings.insert(0, Finding::ok(SUBJECT, message));
     }
+    findings.extend(unserved(zone, reported));
     findings
 }
 
@@ -147,7 +147,7 @@ fn alias(zone: &PublicZone, name: &PublicName, facts: &Facts) -> Option<Judgemen
 }
 
 /// Returns a finding for each cluster that does not serve some name, other than by a drain.
-fn unserved(zone: &PublicZone) -> Vec<Finding> {
+fn unserved(zone: &PublicZone, reported: &[&str]) -> Vec<Finding> {
     let of_cluster = |server: &NameServer| {
         let states = zone.names.iter().flat_map(|name| name.clusters.iter().map(move |state| (name, state)));
         let mut failing = states.filter(|(_, state)| {
@@ -162,7 +162,11 @@ fn unserved(zone: &PublicZone) -> Vec<Finding> {
         let remedy = format!("give {} the same ingress.dns, Gateways and certificates as the others", server.cluster);
         Some(Finding::warning(SUBJECT, message).remedy(remedy))
     };
-    zone.name_servers.iter().filter_map(of_cluster).collect()
+    zone.name_servers
+        .iter()
+        .filter(|server| !reported.contains(&server.cluster.as_str()))
+        .filter_map(of_cluster)
+        .collect()
 }
 
 fn ns_record(zone: &PublicZone, server: &NameServer) -> String {

@@ -31,7 +31,7 @@ fn expect(change: impl FnOnce(&mut PublicZone, &mut Facts), severity: Severity, 
     let mut zone = zone();
     let mut facts = complete();
     change(&mut zone, &mut facts);
-    let mut found = findings(&zone, Ok(&facts));
+    let mut found = findings(&zone, Ok(&facts), &[]);
     found.retain(|finding| finding.severity != Fine || severity == Fine);
     assert!(found.len() == 1 && found[0].severity == severity && found[0].message.contains(words), "{found:?}");
     found[0].lines.iter().flat_map(|lines| lines.lines().skip(1)).map(str::to_owned).collect()
@@ -51,7 +51,7 @@ east.shop.test. 3600 IN A 192.0.2.1
 west.shop.test. 3600 IN A 192.0.2.2
 www.shop.test. 300 IN CNAME www.edge.shop.test.";
     for facts in [Ok(&Facts::default()), Err("no resolver")] {
-        let found = findings(&zone(), facts);
+        let found = findings(&zone(), facts, &[]);
         assert_eq!(found[0].lines.as_deref(), Some(expected));
         assert!(found.iter().all(|finding| finding.severity == Warning), "{found:?}");
     }
