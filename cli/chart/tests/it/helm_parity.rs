@@ -81,6 +81,9 @@ fn values_that_helm_refuses_are_refused() {
         ("gateway: {service: {nodePort: 70000}}", "nodePort"),
         ("gateway: {addresses: [{host: a, transports: [tcp, tcp]}]}", "transports"),
         ("ingress: {service: {ports: []}}", "ports"),
+        ("ingress: {dns: {ttl: 0s}}", "ttl"),
+        ("ingress: {dns: {ttl: 3601s}}", "ttl"),
+        ("ingress: {enabled: true, dns: {zone: 'a..b'}}", "is not a name in DNS"),
         ("rbac: {gatewayNamespaces: ['*', a]}", "gatewayNamespaces"),
         ("federation: {timing: {heartbeat: 9000}}", "heartbeat must be below"),
     ] {

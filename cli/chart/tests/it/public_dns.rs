@@ -82,8 +82,6 @@ fn the_chart_and_control_agree_on_each_value() {
         ("names", json!({"a.".repeat(120): "www.example.com"})),
         ("ttl", json!("1s")),
         ("ttl", json!("60m")),
-        ("ttl", json!("3601s")),
-        ("ttl", json!("0s")),
         ("addresses", json!(["192.0.2.1", "lb.test"])),
     ];
     for (field, value) in changes.into_iter().chain(addresses.map(|address| ("addresses", json!([address])))) {

@@ -34,7 +34,10 @@ pub(super) fn explain(message: &str) -> String {
                 50,000 aliases and a depth of 64"
             .into();
     }
+    // Compose has no section `ingress`, so an unknown key there is a slip of the pen.
+    let is_of_ingress = ["expected one of zone", "expected one of dns"].iter().any(|words| message.contains(words));
     if let Some((key, _)) = message.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'))
+        && !is_of_ingress
         && let Some((_, advice)) = COMPOSE_KEYS.iter().find(|(keys, _)| keys.split(' ').any(|known| known == key))
     {
         return format!("a mesh file does not have the `{key}` of Docker Compose; {advice}");
