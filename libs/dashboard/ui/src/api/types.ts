@@ -49,6 +49,10 @@ export type Health = "healthy" | "recovering" | "degraded" | "unreachable" | "do
  */
 export type LinkState = "up" | "lost" | "unknown";
 /**
+ * Whether a cluster serves a public name.
+ */
+export type PublicNameState = "serving" | "drained" | "failing" | "silent" | "unknown";
+/**
  * The kind of a problem. Causes come before their consequences.
  */
 export type ProblemKind =
@@ -89,6 +93,8 @@ export type ProblemKind =
   | "authorityRefused"
   | "guardFailing"
   | "publicCertificateInvalid"
+  | "publicNameUnserved"
+  | "publicNameDegraded"
   | "programFailing"
   | "hanging"
   | "overloaded"
@@ -847,6 +853,10 @@ export interface Mesh {
    */
   offline?: string[];
   /**
+   * The zones that ingresses serve, that of the answering cluster first.
+   */
+  public_zones?: PublicZone[];
+  /**
    * False if the federation cannot commit changes. Traffic goes on.
    */
   quorum: boolean;
@@ -1082,6 +1092,82 @@ export interface LinkFinding {
    * A sentence that names the other cluster.
    */
   message: string;
+}
+/**
+ * A zone that is delegated to the ingresses of some clusters.
+ */
+export interface PublicZone {
+  /**
+   * One for each listed cluster.
+   */
+  name_servers: NameServer[];
+  /**
+   * Its names.
+   */
+  names: PublicName[];
+  /**
+   * How long resolvers may keep an answer.
+   */
+  ttl_ms: number;
+  /**
+   * Its name, without a final dot.
+   */
+  zone: string;
+}
+/**
+ * The ingress of a listed cluster.
+ */
+export interface NameServer {
+  /**
+   * The addresses that visitors get for it, or the name of its load balancer. It is empty if the cluster has published none.
+   */
+  addresses: string[];
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * The name in its NS record.
+   */
+  name: string;
+}
+/**
+ * A name in a public zone.
+ */
+export interface PublicName {
+  /**
+   * What each listed cluster does with it.
+   */
+  clusters: PublicNameCluster[];
+  /**
+   * The host whose health decides.
+   */
+  host: string;
+  /**
+   * The whole name.
+   */
+  name: string;
+}
+/**
+ * One listed cluster, for one name.
+ */
+export interface PublicNameCluster {
+  /**
+   * The cluster.
+   */
+  cluster: string;
+  /**
+   * Why it does not serve all of its visitors; else empty.
+   */
+  reason: string;
+  /**
+   * The part of its own answers that name it, while it serves.
+   */
+  share_ratio: number;
+  /**
+   * Whether it serves the name.
+   */
+  state: PublicNameState;
 }
 /**
  * The situation of the mesh in words.

@@ -17,6 +17,7 @@ import { failedRatio, isFailing } from "../model/numbers";
 import { chosenRange, failuresPlot, History, latencyPlot, Plots } from "../plot/History";
 import { href } from "../state/route";
 import { Matrix } from "./mesh/Matrix";
+import { PublicNames } from "./mesh/PublicNames";
 
 function Headline({ mesh, services }: { mesh: Mesh; services: Service[] }) {
   const { summary, totals } = mesh;
@@ -104,6 +105,7 @@ export function MeshPage({ mesh }: { mesh: Mesh }) {
             </Panel>
           )}
           <Matrix mesh={mesh} services={services} />
+          <PublicNames mesh={mesh} />
           <Totals events={events.data ?? []} />
         </div>
         <div class="soon">
