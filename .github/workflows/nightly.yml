@@ -45,7 +45,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [failover, outages, links, spilling, databases, diagnosis, promises, readiness, instructions]
+        suite: [failover, outages, links, spilling, databases, diagnosis, promises, readiness, public-dns, instructions]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
@@ -76,6 +76,7 @@ jobs:
           - .ci/kubernetes istio
           - .ci/kubernetes rollouts
           - .ci/kubernetes issuers
+          - .ci/kubernetes dns
           - .ci/kubernetes upgrade
           - .ci/gateway-conformance
     runs-on: ubuntu-24.04

@@ -18,7 +18,7 @@ jobs:
       matrix:
         include:
           - name: Format and lints
-            sections: format clippy default-run rings python shell workflows links monitoring dashboard rustdoc dependencies
+            sections: format clippy default-run rings python shell workflows links site monitoring dashboard rustdoc dependencies
           # This section runs ./test.sh --all.
           - name: Tests
             sections: tests

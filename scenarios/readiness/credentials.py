@@ -33,12 +33,15 @@ def bearer(**claims: str) -> dict[str, str]:
     return {"authorization": f"Bearer {signed}.{signature}"}
 
 
-def certificate(host: str, organization: str, days: int) -> Json:
+def certificate(host: str, organization: str, days: int, seconds_ago: int = 0) -> Json:
     """Returns the entries of a Secret with a self-signed certificate. With 0 days it expires at once."""
     with tempfile.TemporaryDirectory() as folder:
         create = "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out request"
         names = f"-subj /O={organization} -addext subjectAltName=DNS:{host}"
         sign = f"openssl x509 -req -in request -copy_extensions copy -days {days} -key tls.key -out tls.crt"
+        if seconds_ago:
+            # OpenSSL counts only whole days.
+            sign = f"faketime -f -{seconds_ago} {sign}"
         for command in (f"{create} {names}", sign):
             subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
         return {name: Path(folder, name).read_text() for name in ("tls.crt", "tls.key")}

@@ -64,6 +64,7 @@ from stories import (
     pod_endpoints,
     pod_files,
     pod_networks,
+    public_dns,
     readiness,
     removal,
     restricted_namespaces,
@@ -209,6 +210,7 @@ VARIANTS: list[Callable[[Mesh], None]] = [
     *pod_networks.STORIES,
 ]
 ISSUERS: list[Callable[[Mesh], None]] = [issuers.issuers]
+DNS: list[Callable[[Mesh], None]] = [public_dns.public_dns]
 REMOVAL: list[Callable[[Mesh], None]] = [
     # This is first, because it begins without ambient mode, which the next stories leave on.
     removal.removal_rollback,

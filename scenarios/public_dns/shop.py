@@ -1,0 +1,121 @@
+"""A local mesh whose three ingresses serve one host over TLS, and its public name. It needs a network namespace of its own."""
+
+import contextlib
+import json
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from resolvers import HOST, NAME, ZONE, Resolvers
+
+from scenarios.promises.local_mesh import CLUSTERS, PATIENCE, Failed, Json
+from scenarios.readiness.credentials import certificate
+
+INGRESSES = {cluster: f"127.{number}.80.1" for number, cluster in enumerate(CLUSTERS, start=1)}
+# It does what the Services of the ingresses would do.
+SERVICES = f"""table ip services {{
+    chain output {{
+        type nat hook output priority -100;
+        ip daddr {{ {", ".join(INGRESSES.values())} }} meta l4proto {{ tcp, udp }} th dport 53 dnat to ip daddr : 15053
+        ip daddr {{ {", ".join(INGRESSES.values())} }} tcp dport 443 dnat to ip daddr : 8443
+    }}
+}}"""
+
+
+def eventually(what: str, check: Callable[[], object]) -> None:
+    deadline = time.monotonic() + PATIENCE
+    while not check():
+        if time.monotonic() > deadline:
+            raise Failed(f"not within {PATIENCE} s: {what}")
+        time.sleep(0.3)
+
+
+@contextlib.contextmanager
+def dropping(*matches: str) -> Iterator[None]:
+    """Drops packets. A process that is killed refuses them at once, whereas a lost region is silent."""
+    rules = "".join(f"{match} drop\n" for match in matches)
+    table = f"table ip lost {{\nchain input {{\ntype filter hook input priority 0;\n{rules}}}\n}}"
+    subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete", "table", "ip", "lost"], check=True)
+
+
+def cluster_at(address: str) -> str:
+    return next(cluster for cluster, ingress in INGRESSES.items() if ingress == address)
+
+
+class Shop:
+    def __init__(self, binary: Path, folder: Path, ttl: int) -> None:
+        self.binary = binary
+        self.folder = folder
+        self.state = folder / "mesh"
+        self.ttl = ttl
+        self.roots = folder / "roots.pem"
+        self.resolvers = Resolvers(folder)
+
+    def command(self, *arguments: str) -> list[str]:
+        return [str(self.binary), *arguments, "--state-dir", str(self.state)]
+
+    def isthmus(self, *arguments: str) -> str:
+        ran = subprocess.run(self.command(*arguments), capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
+        if ran.returncode:
+            raise Failed(f"isthmus {' '.join(arguments)}: {ran.stderr.strip()}")
+        return ran.stdout
+
+    def up(self) -> None:
+        subprocess.run(["nft", "-f", "-"], input=SERVICES, text=True, check=True)
+        (self.folder / "empty").mkdir()
+        command = ["python3", "-m", "http.server", "--protocol=HTTP/1.1", "--directory=empty", "8000"]
+        mesh = {
+            "clusters": [{"name": cluster} for cluster in CLUSTERS],
+            "programs": [{"name": "shop", "command": command, "ports": ["8000/http"], "export": True}],
+            "ingress": {"dns": {"zone": ZONE, "names": {"www": HOST}, "ttl": f"{self.ttl}s"}},
+        }
+        (self.folder / "mesh.yaml").write_text(json.dumps(mesh))
+        self.isthmus("up", "--detach", "--file", str(self.folder / "mesh.yaml"))
+        for cluster in CLUSTERS:
+            self.publish(cluster)
+            self.certify(cluster)
+        self.await_all_serving()
+
+    def apply(self, cluster: str, api_version: str, kind: str, fields: Json) -> None:
+        manifest = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "www", "namespace": "default"}, **fields}
+        unfinished = self.state / "clusters" / cluster / "config" / f"{kind}.new"
+        unfinished.write_text(json.dumps(manifest))
+        unfinished.rename(unfinished.with_suffix(".yaml"))
+
+    def publish(self, cluster: str) -> None:
+        port = {"number": 443, "name": "https", "protocol": "HTTPS"}
+        server = {"port": port, "hosts": [HOST], "tls": {"mode": "SIMPLE", "credentialName": "www"}}
+        gateway = {"selector": {"istio": "ingressgateway"}, "servers": [server]}
+        self.apply(cluster, "networking.istio.io/v1", "Gateway", {"spec": gateway})
+        to_shop = {"route": [{"destination": {"host": "shop.default.svc.clusterset.local"}}]}
+        direct = {"match": [{"uri": {"exact": "/direct"}}], "directResponse": {"status": 200}}
+        routes = {"hosts": [HOST], "gateways": ["www"], "http": [direct, to_shop]}
+        self.apply(cluster, "networking.istio.io/v1", "VirtualService", {"spec": routes})
+
+    def certify(self, cluster: str, seconds: int = 86400) -> None:
+        """Gives a cluster a certificate that expires after this time. Visitors trust it."""
+        secret = certificate(HOST, f"{cluster}-{time.time()}", days=1, seconds_ago=86400 - seconds)
+        with self.roots.open("a") as roots:
+            roots.write(secret["tls.crt"])
+        self.apply(cluster, "v1", "Secret", {"type": "kubernetes.io/tls", "stringData": secret})
+
+    def status(self) -> Json:
+        status: Json = json.loads(self.isthmus("status", "-o", "json"))
+        return status
+
+    def states(self) -> dict[str, str]:
+        """Returns what the status says of each cluster. A cluster that serves only some visitors is `moving`."""
+        rows = [row for zone in self.status().get("public_zones", []) for row in zone["names"][0]["clusters"]]
+        return {row["cluster"]: "moving" if 0 < row["share_ratio"] < 1 else row["state"] for row in rows}
+
+    def await_all_serving(self) -> None:
+        eventually("all clusters serve the name", lambda: list(self.states().values()) == ["serving"] * len(CLUSTERS))
+
+    def named_by(self, cluster: str) -> list[str]:
+        """Returns the clusters in one answer of an ingress."""
+        return [cluster_at(address) for address in self.resolvers.resolve(INGRESSES[cluster], NAME, "+norecurse")]
