@@ -158,7 +158,7 @@ gateway:
   # read it.
   transit: false
   # Lets heavy connections skip the gateways' encryption, with clusters that set it too. They keep the mTLS of their
-  # workloads. Turn it on only after all gateways of this cluster run 0.4.0.
+  # workloads.
   lanes: false
   # Seconds for which open connections outlive an outage of their link, from 3 to 3600.
   outageTimeoutSeconds: 60
@@ -413,8 +413,8 @@ rbac:
   secretNamespaces: ["*"]
   # The namespaces in which control may write Deployments, Services and the other objects for Gateways of the Gateway API.
   gatewayNamespaces: ["*"]
-  # Refuses a drain, evacuation, pin, drill or cancellation unless the API server confirms its user. Commands of earlier releases
-  # do not log in; without this they work, and their author is recorded as unknown.
+  # Refuses a drain, evacuation, pin, drill or cancellation unless the API server confirms its user. Without this, a
+  # request without a login works, and its author is recorded as unknown.
   requireLogin: false
 
 dashboard:
