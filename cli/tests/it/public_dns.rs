@@ -40,6 +40,16 @@ fn a_public_name_leads_to_a_cluster_that_serves_and_always_has_an_address() {
     [EAST, WEST, EUROPE].into_iter().for_each(|server| await_answer(server, server));
     assert!(dig(EAST, &["shop.default.svc.clusterset.local"]).contains("status: REFUSED"));
 
+    // Without its gateway, us-west reaches no shop once its own has failed.
+    let of_west = ["us-west", "--only", "gateway", "--only", "shop.app"];
+    mesh.run_ok(&[&["cluster", "kill"], &of_west[..]].concat());
+    eventually("us-west names another cluster", || {
+        let answer = dig(WEST, &["+short", NAME]);
+        if [EAST, EUROPE].contains(&answer.trim()) { Ok(()) } else { Err(answer) }
+    });
+    mesh.run_ok(&["cluster", "start", "us-west"]);
+    await_answer(WEST, WEST);
+
     // us-west loses the host, so only eu-west can take the visitors of a drain.
     std::fs::remove_dir_all(mesh.state().join("clusters/us-west/config/mesh-file")).unwrap();
     mesh.run_ok(&["cluster", "drain", "us-east", "--over", "0s"]);

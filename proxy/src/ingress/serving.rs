@@ -180,6 +180,7 @@ mod tests {
             snapshot: snapshot.into(),
             table: Arc::default(),
             unbound: [].into(),
+            has_gateway: true,
             namespace: String::new(),
             labels: Arc::default(),
         };
@@ -198,7 +199,11 @@ mod tests {
         assert_eq!(status(Some("cart.shop.svc.cluster.local")), 503, "it has no local endpoint");
         assert_eq!(status(Some("shop/unknown")), 503);
         assert_eq!(status(Some("cart")), 400);
-        [status(None), status(Some("shop/cart"))]
+        let statuses = [status(None), status(Some("shop/cart"))];
+        let of_cart = Check { service: Some("shop/cart".into()), ..Check::default() };
+        let without_gateway = State { has_gateway: false, ..state };
+        assert_eq!(answer(Some(&without_gateway), &of_cart).0, 503, "only a gateway leads to west");
+        statuses
     }
 
     #[test]

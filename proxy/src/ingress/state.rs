@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use isthmus_mesh::{
@@ -11,7 +12,7 @@ use isthmus_mesh::{
     public_host::Certificate,
     request::{
         ingress::{Address, Listener, serving::IngressState},
-        priority::PriorityList,
+        priority::{Priority, PriorityList, Scope},
         route::{Source, destination_port},
     },
 };
@@ -22,11 +23,16 @@ use crate::{
     worker::Shared,
 };
 
+/// Other clusters count as out of reach after this silence of all local gateways. A stall of the machine is shorter.
+const GATEWAY_SILENCE: Duration = Duration::from_secs(3);
+
 pub(super) struct State {
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) table: Arc<Table>,
     /// The listeners whose ports could not be opened.
     pub(super) unbound: BTreeSet<Address>,
+    /// False if no local gateway answers. Control then learns of no lost path, and keeps other clusters as they were.
+    pub(super) has_gateway: bool,
     pub(super) namespace: String,
     pub(super) labels: Arc<BTreeMap<String, String>>,
 }
@@ -37,6 +43,7 @@ impl State {
             snapshot: shared.snapshot.load_full(),
             table: shared.servers.table.load_full(),
             unbound: shared.servers.unbound.lock().clone(),
+            has_gateway: shared.path_updates.is_any_heard_within(GATEWAY_SILENCE, |_| true),
             namespace: shared.config.namespace.clone(),
             labels: shared.labels.current(),
         }
@@ -47,12 +54,27 @@ impl State {
         Arc::ptr_eq(&self.snapshot, &other.snapshot)
             && Arc::ptr_eq(&self.table, &other.table)
             && self.unbound == other.unbound
+            && self.has_gateway == other.has_gateway
     }
 
     /// Returns true if the ingress can reach some endpoint of a service.
     pub(super) fn reaches(&self, service: &ServiceName, scope: HostScope) -> bool {
         let Some(state) = self.snapshot.service(service) else { return false };
-        state.priorities(None).is_some_and(|all| has_destination(&all.for_scope(scope_of(&state, scope)).list))
+        state.priorities(None).is_some_and(|all| self.has_destination(&all.for_scope(scope_of(&state, scope)).list))
+    }
+
+    /// Returns true if a request would find an endpoint. A cluster that is down keeps its last known endpoints.
+    fn has_destination(&self, list: &PriorityList) -> bool {
+        let Some(first) = list.choose(0) else { return false };
+        let is_reachable = |priority: &Priority| {
+            let needs_gateway = matches!(priority.scope, Scope::Remote(_));
+            (self.has_gateway || !needs_gateway)
+                && !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown)
+        };
+        std::iter::once(first)
+            .chain(list.fallbacks(first))
+            .filter_map(|index| list.priorities().get(index))
+            .any(is_reachable)
     }
 }
 
@@ -72,7 +94,7 @@ impl IngressState for State {
         let Ok(port) = destination_port(to, &state.service, port) else { return false };
         let Some(priorities) = state.priorities(to.subset.as_deref()) else { return false };
         let scope = to.scope.unwrap_or(HostScope::ClusterSet);
-        has_destination(&priorities.for_port(port).for_scope(scope_of(&state, scope)).list)
+        self.has_destination(&priorities.for_port(port).for_scope(scope_of(&state, scope)).list)
             // A part of a rollout fails over as its whole service does.
             || to.part_of.as_ref().is_some_and(|whole| self.reaches(whole, scope))
     }
@@ -89,12 +111,4 @@ impl IngressState for State {
 /// Only an exported or imported service has a name in the clusterset.
 fn scope_of(state: &ServiceState, asked: HostScope) -> HostScope {
     if state.service.clusterset { state.effective_scope(asked) } else { HostScope::Cluster }
-}
-
-/// Returns true if a request would find an endpoint. A cluster that is down keeps its last known endpoints.
-fn has_destination(list: &PriorityList) -> bool {
-    let Some(first) = list.choose(0) else { return false };
-    let mut order =
-        std::iter::once(first).chain(list.fallbacks(first)).filter_map(|index| list.priorities().get(index));
-    order.any(|priority| !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown))
 }

@@ -100,7 +100,12 @@ impl PathUpdates {
 
     /// Returns true if one of the selected gateways sent something within [`SILENCE_TIMEOUT`].
     pub(crate) fn is_any_alive(&self, is_selected: impl Fn(SocketAddr) -> bool) -> bool {
-        let is_alive = |entry: &GatewayEntry| entry.last_heard.is_some_and(|at| at.elapsed() < SILENCE_TIMEOUT);
+        self.is_any_heard_within(SILENCE_TIMEOUT, is_selected)
+    }
+
+    /// Returns true if one of the selected gateways sent something within this time.
+    pub(crate) fn is_any_heard_within(&self, time: Duration, is_selected: impl Fn(SocketAddr) -> bool) -> bool {
+        let is_alive = |entry: &GatewayEntry| entry.last_heard.is_some_and(|at| at.elapsed() < time);
         self.gateways.lock().iter().any(|(gateway, entry)| is_selected(*gateway) && is_alive(entry))
     }
 
