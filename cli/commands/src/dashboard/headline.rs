@@ -34,8 +34,9 @@ pub async fn find_among(controls: &[ControlPlane]) -> Option<Mesh> {
     let reports = |name: &str| mesh.clusters.iter().any(|cluster| cluster.name == name && cluster.reporting);
     let others = join_all(controls.filter(|control| !reports(&control.cluster)).map(in_time)).await;
     for mut other in others.into_iter().flatten() {
-        // A cluster that was reinstalled knows no mesh, so one that misses it speaks for the whole.
-        if !has_cluster(&mesh, &other.observer) && has_cluster(&other, &mesh.observer) {
+        // A cluster that was reinstalled knows no mesh, so one that misses it speaks for the whole. An ejected cluster
+        // also misses the first one, which then still has its other members.
+        if mesh.clusters.len() <= 1 && has_cluster(&other, &mesh.observer) {
             std::mem::swap(&mut mesh, &mut other);
         }
         merge(&mut mesh.summary, other.summary);
