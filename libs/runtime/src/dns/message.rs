@@ -62,23 +62,25 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
     if flags & RESPONSE_FLAG != 0 {
         return Parsed::Ignored;
     }
-    let wrong = |op: OpCode, code| {
-        let response = Message::error_msg(u16::from_be_bytes([high, low]), op, code).to_vec();
-        response.map_or(Parsed::Ignored, Parsed::ErrorResponse)
+    let wrong = |op: OpCode, code, has_edns: bool| {
+        let mut response = Message::error_msg(u16::from_be_bytes([high, low]), op, code);
+        // Without it, the client would conclude that the server lacks EDNS (RFC 6891, 7).
+        response.edns = has_edns.then(own_edns);
+        response.to_vec().map_or(Parsed::Ignored, Parsed::ErrorResponse)
     };
     // The decoder reserves memory for the counts of the header, before it sees whether the entries are there.
     let counts = bytes.get(4..HEADER_LENGTH).unwrap_or_default().as_chunks().0;
     let entries: usize = counts.iter().map(|count| usize::from(u16::from_be_bytes(*count))).sum();
     let message = if entries < bytes.len() { Message::from_vec(bytes).ok() } else { None };
-    let Some(message) = message else { return wrong(OpCode::Query, ResponseCode::FormErr) };
+    let Some(message) = message else { return wrong(OpCode::Query, ResponseCode::FormErr, false) };
     if message.metadata.op_code != OpCode::Query {
-        return wrong(message.metadata.op_code, ResponseCode::NotImp);
+        return wrong(message.metadata.op_code, ResponseCode::NotImp, message.edns.is_some());
     }
     let metadata = message.metadata;
     let max_payload = message.edns.as_ref().map(Edns::max_payload);
     let dnssec_ok = message.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
     let Ok([query]) = <[Query; 1]>::try_from(message.queries) else {
-        return wrong(OpCode::Query, ResponseCode::FormErr);
+        return wrong(OpCode::Query, ResponseCode::FormErr, message.edns.is_some());
     };
     let question = Question { metadata, query, max_payload, dnssec_ok };
     // The response names version 0, to which the client then falls back (RFC 6891, 6.1.3).
@@ -87,6 +89,12 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
         return response.map_or(Parsed::Ignored, Parsed::ErrorResponse);
     }
     Parsed::Question(Box::new(question))
+}
+
+fn own_edns() -> Edns {
+    let mut edns = Edns::new();
+    edns.set_max_payload(MAX_UDP_RESPONSE);
+    edns
 }
 
 impl Question {
@@ -113,8 +121,8 @@ impl Question {
         message.metadata.recursion_available = recursive;
         message.add_query(self.query.clone()).add_answers(response.records).add_authorities(response.authority);
         if self.max_payload.is_some() {
-            let mut edns = Edns::new();
-            edns.set_max_payload(MAX_UDP_RESPONSE).set_dnssec_ok(self.dnssec_ok);
+            let mut edns = own_edns();
+            edns.set_dnssec_ok(self.dnssec_ok);
             message.set_edns(edns);
         }
         message
@@ -205,10 +213,12 @@ mod tests {
             let Parsed::ErrorResponse(response) = parse(cut) else { panic!("{cut:?}") };
             assert_eq!(Message::from_vec(&response).unwrap().metadata.response_code, ResponseCode::FormErr);
         }
-        let mut update = question(None);
+        let mut update = question(Some(1232));
         update[2] = 5 << 3;
         let Parsed::ErrorResponse(response) = parse(&update) else { panic!("an update is none") };
-        assert_eq!(Message::from_vec(&response).unwrap().metadata.response_code, ResponseCode::NotImp);
+        let response = Message::from_vec(&response).unwrap();
+        assert_eq!(response.metadata.response_code, ResponseCode::NotImp);
+        assert!(response.edns.is_some());
     }
 
     #[test]
