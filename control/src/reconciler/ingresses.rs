@@ -203,8 +203,8 @@ impl Reconciler {
         let more = if kept.len() > MAX_NAMED { format!(" and {} more", kept.len() - MAX_NAMED) } else { String::new() };
         (!kept.is_empty()).then(|| {
             format!(
-                "{cluster} has the last ingress for {names}{more}; only a load balancer that checks \
-                 /healthz/serving?host=HOST keeps sending these visitors there"
+                "{cluster} has the last ingress for {names}{more}; only a public name, or a load balancer that \
+                 checks /healthz/serving?host=HOST, keeps sending these visitors there"
             )
         })
     }

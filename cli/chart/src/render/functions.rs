@@ -2,13 +2,14 @@
 //! <https://helm.sh/docs/chart_template_guide/function_list/>. Maps are immutable here, so `set` and `merge` only return
 //! their result.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use gotmpl::{
     Template, TemplateError,
     Value::{self, Bool, Int, List, Map, Nil, String as Text},
 };
+use regex::Regex;
 
 use super::data;
 use crate::yaml;
@@ -81,7 +82,7 @@ fn strings(name: &str, arguments: &[Value]) -> Option<Value> {
         }
         ("quote", [Nil]) => "".into(),
         ("quote", [value]) => serde_json::to_string(&value.to_string()).ok()?.into(),
-        ("regexMatch", [Text(pattern), Text(text)]) => Bool(regex::Regex::new(pattern).ok()?.is_match(text)),
+        ("regexMatch", [Text(pattern), Text(text)]) => Bool(is_match(pattern, text)?),
         ("replace", [Text(old), Text(new), Text(text)]) => text.replace(&**old, new).into(),
         ("sha256sum", [Text(text)]) => digest(&SHA256, text.as_bytes())
             .as_ref()
@@ -95,6 +96,17 @@ fn strings(name: &str, arguments: &[Value]) -> Option<Value> {
         ("trimSuffix", [Text(suffix), Text(text)]) => text.strip_suffix(&**suffix).unwrap_or(text).into(),
         ("trunc", [Int(length), Text(text)]) => text.get(..text.len().min(usize::try_from(*length).ok()?))?.into(),
         _ => return None,
+    })
+}
+
+/// The chart has a few patterns and tries each on hundreds of texts, so they are compiled once.
+fn is_match(pattern: &str, text: &str) -> Option<bool> {
+    thread_local! {
+        static COMPILED: RefCell<BTreeMap<String, Option<Regex>>> = const { RefCell::new(BTreeMap::new()) };
+    }
+    COMPILED.with_borrow_mut(|compiled| {
+        let regex = compiled.entry(pattern.to_owned()).or_insert_with(|| Regex::new(pattern).ok());
+        Some(regex.as_ref()?.is_match(text))
     })
 }
 

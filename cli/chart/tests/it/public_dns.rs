@@ -71,6 +71,7 @@ fn the_chart_and_control_agree_on_each_value() {
         ("clusters", json!({"us-east": "a.test", "west": "A.test."})),
         ("clusters", json!({"us-east": "a.test", "West": "b.test"})),
         ("clusters", json!({"us-east": "a.test", "west": ""})),
+        ("clusters", json!({"us-east": "www.example.com"})),
         ("names", names(0)),
         ("names", names(64)),
         ("names", names(65)),

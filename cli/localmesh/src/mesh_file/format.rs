@@ -1,6 +1,6 @@
 //! A mesh file as it is written (docs/start/mesh-file.md). Values that are checked later keep their lines.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use isthmus_mesh::{name::ClusterName, public_dns::DomainName};
 use serde::{Deserialize, Deserializer};
@@ -38,10 +38,9 @@ pub(super) struct IngressEntry {
 #[serde(deny_unknown_fields)]
 pub(super) struct DnsEntry {
     pub(super) zone: DomainName,
-    pub(super) clusters: Option<BTreeMap<ClusterName, DomainName>>,
-    pub(super) names: BTreeMap<DomainName, DomainName>,
-    #[serde(default, deserialize_with = "isthmus_mesh::duration::optional")]
-    pub(super) ttl: Option<Duration>,
+    pub(super) clusters: Option<Shape<String, BTreeMap<ClusterName, DomainName>>>,
+    pub(super) names: Shape<String, BTreeMap<String, DomainName>>,
+    pub(super) ttl: Option<String>,
 }
 
 impl Document {

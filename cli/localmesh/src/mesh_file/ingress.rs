@@ -1,7 +1,9 @@
 //! The key `ingress`: true, false, or the settings of the ingresses.
 
-use anyhow::{Result, bail, ensure};
-use isthmus_mesh::public_dns::Settings;
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use isthmus_mesh::{duration, public_dns::Settings};
 
 use super::{
     format::{DnsEntry, IngressEntry},
@@ -24,14 +26,24 @@ pub(super) fn zone(entry: &Shape<String, IngressEntry>, clusters: &[ClusterPlan]
 }
 
 fn settings(dns: &DnsEntry, clusters: &[ClusterPlan]) -> Result<Settings> {
-    let names = || clusters.iter().map(|cluster| &cluster.name);
-    let in_section = |reason| anyhow::anyhow!("ingress.dns.{reason}");
+    let known = || clusters.iter().map(|cluster| &cluster.name);
     let listed = match &dns.clusters {
-        Some(listed) => listed.clone(),
-        None => name_servers(&dns.zone, names()).map_err(|reason| in_section(format!("clusters: {reason}")))?,
+        Some(Shape::Map(listed)) => listed.clone(),
+        Some(_) => bail!("ingress.dns.clusters: write a map such as {{us-east: ingress.us-east.example.com}}"),
+        None => name_servers(&dns.zone, known()).map_err(|reason| anyhow!("ingress.dns.clusters: {reason}"))?,
     };
     for cluster in listed.keys() {
-        ensure!(names().any(|name| name == cluster), "ingress.dns.clusters has {cluster}, which is not in `clusters`");
+        ensure!(known().any(|name| name == cluster), "ingress.dns.clusters has {cluster}, which is not in `clusters`");
     }
-    Settings::new(dns.zone.clone(), listed, dns.names.clone(), dns.ttl).map_err(in_section)
+    let Shape::Map(written) = &dns.names else {
+        bail!("ingress.dns.names: write a map such as {{www: www.example.com}}")
+    };
+    let mut names = BTreeMap::new();
+    for (text, host) in written {
+        let name = text.parse().map_err(|reason| anyhow!("ingress.dns.names: {reason}"))?;
+        // The parser has refused only keys with the same letter case.
+        ensure!(names.insert(name, host.clone()).is_none(), "ingress.dns.names has {} twice", text.to_lowercase());
+    }
+    let ttl = dns.ttl.as_deref().map(|text| duration::parse(text).context("ingress.dns.ttl: write a time such as 20s"));
+    Settings::new(dns.zone.clone(), listed, names, ttl.transpose()?).map_err(|reason| anyhow!("ingress.dns.{reason}"))
 }

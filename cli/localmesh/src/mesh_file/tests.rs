@@ -56,6 +56,10 @@ fn a_public_zone_brings_the_ingresses_and_lists_all_clusters_by_default() {
         ("names: {www: 'https://www.shop.test'}", "not a name in DNS"),
         ("names: {www: www.shop.test}, clusters: {mars: mars.shop.test}", "mars, which is not in `clusters`"),
         ("names: {www: www.shop.test}, ttl: 2h", "ingress.dns.ttl"),
+        ("names: {www: www.shop.test}, ttl: 20", "such as 20s"),
+        ("names: [www]", "write a map such as {www: www.example.com}"),
+        ("names: {www: a.test, WWW: b.test}", "has www twice"),
+        ("names: {'*': a.test}", "an apex or a wildcard"),
         ("name: {www: www.shop.test}", "unknown field `name`"),
     ] {
         let error = with(fields).unwrap_err().to_string();

@@ -49,7 +49,11 @@ would not start with an invalid zone, so this refuses all that it refuses. */ -}
 {{- end }}
 {{- if hasKey $names $name }}{{ fail (printf "ingress.dns.names has %s twice" $name) }}{{ end }}
 {{- $whole := include "isthmus.domainName" (list "names" (print $name $inZone)) }}
-{{- $names = set $names $name (include "isthmus.domainName" (list "names" $host)) }}
+{{- $host = include "isthmus.domainName" (list "names" $host) }}
+{{- if has $host $servers }}
+{{- fail (printf "ingress.dns.clusters: %s is a host of visitors; give the name server its own name" $host) }}
+{{- end }}
+{{- $names = set $names $name $host }}
 {{- else if eq (toJson $host) "\"\"" }}
 {{- fail (printf "ingress.dns.names.%s is empty; write the host of its visitors, such as www.example.com" $written) }}
 {{- end }}
@@ -77,6 +81,9 @@ would not start with an invalid zone, so this refuses all that it refuses. */ -}
 {{/* A name in DNS, in lower case and without its final dot. (field, text) */}}
 {{- define "isthmus.domainName" -}}
 {{- $name := last . | lower | trimSuffix "." }}
+{{- if or (eq $name "@") (hasPrefix "*" $name) }}
+{{- fail (printf "ingress.dns.%s: %q is an apex or a wildcard, which cannot be listed; list a plain name such as www, and point your own record at it" (first .) $name) }}
+{{- end }}
 {{- $label := "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?" }}
 {{- if or (gt (len $name) 253) (not (regexMatch (printf "^%s([.]%s)*$" $label $label) $name)) (regexMatch "[.][0-9]+$" $name) }}
 {{- fail (printf "ingress.dns.%s: %q is not a name in DNS; write up to 253 letters, digits, inner hyphens and dots, such as www.example.com" (first .) (last .)) }}

@@ -76,7 +76,7 @@ fn a_name_that_nobody_serves_is_a_problem_once_the_zone_is_in_use() {
     assert_eq!(kinds(&after(&mut sample, 15, &[unused.clone(), unused.clone()])), []);
     let mesh = after(&mut sample, 15, &[unused, failing]);
     assert_eq!(kinds(&mesh)[0], ProblemKind::PublicNameUnserved);
-    assert_eq!(mesh.summary.headline, "No cluster serves a public name.");
+    assert_eq!(mesh.summary.headline, "A public name is served by no cluster.");
 }
 
 #[test]

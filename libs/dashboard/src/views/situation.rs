@@ -167,7 +167,7 @@ fn first_problem(problems: &[Problem], level: Level) -> Option<String> {
         ProblemKind::Unprotected => sentence(&services, IS, UNGUARDED),
         ProblemKind::PublicCertificateInvalid => sentence(&clusters, HAS, "an invalid public certificate"),
         ProblemKind::PublicCertificateExpiring => sentence(&clusters, HAS, "a public certificate that expires soon"),
-        ProblemKind::PublicNameUnserved => Some("No cluster serves a public name.".into()),
+        ProblemKind::PublicNameUnserved => Some("A public name is served by no cluster.".into()),
         ProblemKind::PublicNameDegraded => sentence(&clusters, HAS, "a problem with a public name"),
         ProblemKind::GuardFailing => sentence(&services, HAS, "a failing guard"),
         ProblemKind::PolicyRejected => sentence(&clusters, HAS, "a rejected policy"),

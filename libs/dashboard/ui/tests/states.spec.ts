@@ -156,22 +156,20 @@ test("a large mesh has regions as columns, and the affected services first", asy
 });
 
 test("a public name has the clusters that serve it, and the reasons of the others", async ({ page }) => {
-  await page.goto("/");
-  const names = page.getByRole("table", { name: "Public names in edge.test" });
-  await expect(names).toContainText(/bookinfo\.edge\.test.*Serving/);
   const clusters = [
     { cluster: "eu-west", state: "serving" as const, share_ratio: 0.35, reason: "" },
     { cluster: "us-east", state: "failing" as const, share_ratio: 0, reason: "the certificate has expired" },
     { cluster: "us-west", state: "silent" as const, share_ratio: 0, reason: "it is down" },
   ];
-  await editAnswer(page, "mesh", (mesh) => ({
-    ...mesh,
-    public_zones: mesh.public_zones?.map((zone) => ({
-      ...zone,
-      names: zone.names.map((name) => ({ ...name, clusters })),
-    })),
-  }));
-  await page.reload();
+  const zone = {
+    zone: "edge.test",
+    ttl_ms: 20_000,
+    name_servers: clusters.map(({ cluster }) => ({ cluster, name: `${cluster}.test`, addresses: [] })),
+    names: [{ name: "www.edge.test", host: "www.test", clusters }],
+  };
+  await editAnswer(page, "mesh", (mesh) => ({ ...mesh, public_zones: [zone] }));
+  await page.goto("/");
+  const names = page.getByRole("table", { name: "Public names in edge.test" });
   await expect(names).toContainText(/No answer.*it is down.*Cannot serve.*has expired.*Serving 35/);
   await expectAccessible(page);
 });

@@ -50,6 +50,11 @@ impl FromStr for DomainName {
         if name.len() > MAX_NAME {
             return Err(format!("a name in DNS has up to {MAX_NAME} characters, and one has {}", name.len()));
         }
+        if name == "@" || name.starts_with('*') {
+            return Err(format!(
+                "{text:?} is an apex or a wildcard, which cannot be listed; list a plain name such as www, and point your own record at it"
+            ));
+        }
         let is_label = |label: &str| {
             (1..=MAX_LABEL).contains(&label.len())
                 && !label.starts_with('-')
