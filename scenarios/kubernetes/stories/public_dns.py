@@ -11,6 +11,7 @@ from kube import BED, ROOT, Cluster, Failed, Json, eventually, run
 from mesh import SYSTEM, Mesh
 
 from stories import install
+from stories.upgrade import CHART
 
 sys.path.append(str(ROOT))
 
@@ -54,7 +55,10 @@ def publish(mesh: Mesh, cluster: Cluster, folder: Path) -> str:
     servers = {one.name: name_server_of(one.name) for one in mesh.clusters}
     ingress = {"enabled": True, "replicas": 1, "dns": {"zone": ZONE, "clusters": servers, "names": {"www": HOST}}}
     (folder / "values.yaml").write_text(json.dumps({"ingress": ingress}))
-    mesh.isthmus(cluster, "upgrade", "--values", folder / "values.yaml", "--image", mesh.image)
+    if cluster is mesh.last:
+        mesh.isthmus(cluster, "upgrade", "--values", folder / "values.yaml", "--image", mesh.image)
+    else:
+        cluster.helm("upgrade", "isthmus", CHART, "-n", SYSTEM, "--reset-then-reuse-values", "--values", folder / "values.yaml")
     secret = certificate(HOST, cluster.name, days=1)
     port = {"number": 443, "name": "https", "protocol": "HTTPS"}
     server = {"port": port, "hosts": [HOST], "tls": {"mode": "SIMPLE", "credentialName": "www"}}
