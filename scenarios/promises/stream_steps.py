@@ -1,6 +1,12 @@
 """The faults that open streams must outlive, alone and in pairs.
 
-No restart or crash of gateways, and no outage shorter than 60 s, may cut a stream whose two ends live."""
+No restart or crash of gateways, and no outage shorter than 60 s, may cut a stream whose two ends live. Downloads and uploads
+stay open during each step, over TCP and HTTP. Their readers are fast, take 64 KiB a second, or stall, and they check every byte.
+
+By default each cluster has one gateway. In every fifth step, the gateways of a cluster restart, are away for 8 s, or crash while
+a sidecar is paused. With --emulate-wan each cluster has two gateways, and every second step has such a fault. Gateways then also
+crash or restart during an outage of up to 50 s. Delay, rate, loss, order and MTU change, with or without a crash. Half of these
+steps have 16 more slow or stalled readers."""
 
 import asyncio
 import contextlib

@@ -3,6 +3,10 @@
 //! Two real clusters run among light peers. The first is the Raft leader, and the second joins last and stays a learner,
 //! as nearly all clusters of a large mesh do. docs/reference/performance.md describes the method.
 //!
+//! With `--hold`, attach a profiler to the processes whose ids are printed. The mesh has a network namespace of its
+//! own, so reach its admin ports with `nsenter --net --target PID`. The leader's addresses begin with 127.1, and the
+//! learner's with 127.2.
+//!
 //! | module | contents |
 //! | --- | --- |
 //! | [`real`] | a real cluster, and the checks of what it knows |
