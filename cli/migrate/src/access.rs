@@ -2,6 +2,7 @@
 //!
 //! Such a caller was denied before the move too, so its denials are no reason to go back. This reads the policies by
 //! Istio's rules and not with the mesh's compiler, because a fault of that compiler must not excuse its own denials.
+//! A caller is kept out if no ALLOW rule can match it, or if a DENY rule tests only its identity.
 
 use isthmus_access::json::{list_at, text_at};
 use serde_json::Value;

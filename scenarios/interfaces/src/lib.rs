@@ -1,5 +1,21 @@
 //! Lists the public Rust interface of a checkout, and finds what breaks the programs of a release. It reads the sources
-//! and builds nothing. `docs/reference/rust-interfaces.md` says what it cannot see.
+//! and builds nothing. It follows re-exports and aliases, expands the workspace's own macros, and skips code behind
+//! `cfg(test)`. A release cannot be recorded while there is a break. The check fails for:
+//!
+//! - a lost path, field, variant, method or trait implementation;
+//! - a changed type or signature, even if the new form accepts more;
+//! - a new field, a new variant or `#[non_exhaustive]` on a released exhaustive type;
+//! - a new required item of a trait;
+//! - a new public struct or enum that could not grow.
+//!
+//! It does not run the compiler, so it misses:
+//!
+//! - a lost `Send`, `Sync` or `dyn` compatibility;
+//! - the values of constants, the rules of an exported macro, and behaviour;
+//! - a new version of a third-party type in a signature;
+//! - the options in `build.rs` and the derives of generated types;
+//! - what procedural macros add beyond the derived trait;
+//! - items that exist only on other systems than Linux.
 //!
 //! | step | modules |
 //! | --- | --- |

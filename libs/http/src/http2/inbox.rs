@@ -4,6 +4,12 @@
 //! what waits is moved here from time to time, where small frames are joined. The peer gets no credit for that.
 //!
 //! The data of a stream that has a budget counts against that budget alone, and is never discarded for lack of memory.
+//!
+//! From 32 MiB of unread data on a thread, the window of every stream shrinks to 64 KiB on connections that hold 512
+//! KiB or more. The windows grow again when the thread holds less than 16 MiB, or the connection less than 256 KiB.
+//! Beyond 384 MiB, the streams that were not read for the longest time lose their data, until 336 MiB are left. Further
+//! buffers take at most 684 KiB for each connection, and 128 KiB and one gRPC message for each stream. Bodies that are
+//! kept for retries and mirrors count separately.
 
 use std::{
     cell::{Cell, RefCell},
