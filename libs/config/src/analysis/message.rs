@@ -1,4 +1,4 @@
-//! The messages of an analysis, and their codes. `docs/traffic/analyze.md` lists them.
+//! The messages of an analysis, and their codes. `docs/traffic/analyze.md#codes` says how users hide them.
 
 use std::fmt;
 
