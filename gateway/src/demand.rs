@@ -1,6 +1,9 @@
 //! Decides how many tunnels a cluster is worth, from the streams that it gets. Time is an argument.
 //!
 //! An unused cluster keeps one tunnel of each transport, so that its first stream waits for no handshake.
+//!
+//! The first streams take the tunnels that are open, while the gateway dials more. Streams do not move to even out the
+//! tunnels, so those of the first round trips may share one worker.
 
 use std::time::{Duration, Instant};
 

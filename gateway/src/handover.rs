@@ -3,6 +3,10 @@
 //!
 //! The gateway announces its drain only after this step, because sidecars and peers of every release stop using a
 //! gateway that drains. Until then it asks its peers for a successor, which also makes them dial one.
+//!
+//! While it waits, it refuses new tunnels, except from a cluster with which it has no working tunnel. A gateway that
+//! asks is no successor, so two gateways that terminate together both wait. The pod stays ready, and control keeps it
+//! in the sidecars' list of gateways.
 
 use std::{
     collections::BTreeSet,

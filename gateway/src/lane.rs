@@ -11,6 +11,9 @@
 //!                  ◄──── the bytes of the proxies ────►
 //! ```
 //! The gateways take turns, so neither TLS session can read beyond its last record.
+//!
+//! A load balancer may turn a reset into an orderly end. So a server takes any end of a lane for a lost leg, and
+//! notices a dead client's proxy only when its wait for a repair ends.
 
 use std::{io, net::Shutdown, sync::Arc, time::Duration};
 

@@ -2,6 +2,9 @@
 //! is an argument.
 //!
 //! An answer is overdue after 1.25 round trips and 75 ms. The tunnel is suspect after max(400 ms, 4 round trips).
+//!
+//! Over QUIC, only the acknowledgement of a new packet counts as an answer. If a firewall blocks one direction, the
+//! peer's packets still arrive and repeat its earlier acknowledgements.
 
 use std::{
     collections::VecDeque,

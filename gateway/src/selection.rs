@@ -3,6 +3,9 @@
 //! Streams leave a transport as soon as it is unusable and another one works. If that lasts, the transport has failed, and
 //! streams return only after it has worked for a probation time. Each further failure doubles that time, so that a
 //! flapping transport rarely moves streams.
+//!
+//! If all tunnels in use fall silent, the whole link may be down. So another tunnel takes over only if it has answered
+//! a probe that was sent after the silence began.
 
 use std::time::{Duration, Instant};
 

@@ -2,6 +2,9 @@
 //!
 //! Nothing here waits for a receiver. A payload that its next hop cannot take goes into a bounded queue, or is dropped
 //! and counted. When either side ends the flow, payloads that are still on their way are lost.
+//!
+//! In the metrics, `tunnel_full`, `proxy_full` and `socket_full` name the next hop that could not take a payload.
+//! `flow_full` means that the gateway itself was too slow.
 
 pub(crate) mod buffer;
 pub(crate) mod dispatch;

@@ -1,5 +1,11 @@
 //! Gives a program its own ports and the mesh's names where namespaces are forbidden. The kernel pauses the program's
 //! `bind` and `connect`, and the relay changes their ports (docs/architecture/port-translation.md).
+//!
+//! The program may keep a changed address, which therefore stays valid until the program ends.
+//!
+//! A signal whose handler lacks `SA_RESTART` can fail a paused call with `EINTR`. Since Linux 5.19, that is possible
+//! only until the relay has received the call. On earlier kernels, the relay's check that the call is still paused
+//! leaves a gap of one system call before its write.
 
 mod address;
 mod call;

@@ -3,6 +3,10 @@
 //!
 //! quinn hands over ten packets at a time, and the kernel takes four times as many in one call (GSO). Each call also wakes
 //! the peer and is acknowledged, so full batches are joined here. They wait only while their connection keeps sending.
+//!
+//! Each dialled tunnel has 4.5 MB of receive buffers, most of which are never written. The allocator would fill reused
+//! memory with zeros, and so make all of it resident. `MIMALLOC_ARENA_MAX_OBJECT_SIZE=4MiB` makes it take fresh pages
+//! instead. With a lower threshold, busy connections would also fetch their buffers from the kernel.
 
 mod batch;
 pub mod steering;
@@ -35,7 +39,7 @@ use tokio::{
 use self::{batch::Batch, steering::Steering};
 
 /// quinn reserves room for 32 datagrams of this many packets. The kernel joins 64 at most. With 96 the buffer is above 4 MiB,
-/// from where the allocator takes fresh pages, of which only the used ones become resident (docs/architecture/gateways.md).
+/// from where the allocator takes fresh pages, of which only the used ones become resident.
 const RECEIVE_SEGMENTS: usize = 96;
 
 /// The wait for room in a full socket, if the process has no file left to watch it with.

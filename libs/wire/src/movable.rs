@@ -3,6 +3,13 @@
 //! A *leg* is one way from proxy to proxy. This protocol lies between the legs and the proxies' TLS. It counts bytes, and
 //! keeps sent bytes until the peer has acknowledged them. Its records are not authenticated: whoever changes them can break
 //! the TLS session above, as whoever changes any other byte can.
+//!
+//! The client offers a movable stream by an ALPN name for each version. The server agrees by wrapping its bytes in
+//! records, which costs no round trip. A proxy without this layer ignores the offer. If a gateway lacks it, the client
+//! pins the stream, which then keeps nothing and ends with its leg.
+//!
+//! A half-close is a record too, because the leg still carries acknowledgements. The end of a leg does not reach a
+//! server that has stopped reading, so a client with much unacknowledged data repeats its reset on a new leg.
 
 mod key;
 mod stream;

@@ -1,4 +1,7 @@
 //! What the address that a client's proxy has dialled says about its call.
+//!
+//! A dual-stack pod is called in the family of the called pod address or single-stack Service, and otherwise at its
+//! primary address. If the application refuses a Service's port there, its proxy tries the other address.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -216,7 +216,7 @@ impl Spawner {
             .arg("--config")
             .arg(self.state.process_config(&process.cluster, &process.name))
             .env(PARENT_PID_VAR, std::process::id().to_string())
-            // Keeps the unused receive buffers of tunnels out of memory (docs/architecture/gateways.md).
+            // Keeps the unused receive buffers of tunnels out of memory (gateway/src/transport/udp.rs).
             .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
         command
     }

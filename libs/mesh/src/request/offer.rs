@@ -3,6 +3,10 @@
 //! The client marks such a request as an [`Offer`]. The server's sidecar may [`Decline`] it before the application sees it
 //! ([`super::admission`]). The client then offers it to the next endpoint, together with the state of its first choice, and
 //! that endpoint takes it only if it is clearly better. If all decline, the request goes unmarked to its first choice.
+//!
+//! The mark is the header `x-isthmus-offer`, and a decline is a 503 with `x-isthmus-declined`. Once the server's
+//! sidecar has read over 64 KiB of the body, it sends a 102 with `x-isthmus-receipt`, and no longer declines. Offers
+//! need version 2 of the inner protocol.
 
 use std::{borrow::Cow, fmt, time::Duration};
 

@@ -3,6 +3,9 @@
 //! The label with the revision changes at once, and the status only when the controller next looks. In between, the object
 //! says "succeeded" beside a revision that has never run. So a result counts for a new revision only after the controller
 //! was seen to begin its work, or has named another version of the workload.
+//!
+//! If all replicas have lost their disks, the status of each object counts for its current label. A revision that was
+//! `pending` then appears as its predecessor's result until the controller begins.
 
 use std::ops::Not;
 
