@@ -1,11 +1,15 @@
 //! The objects that sources load, and the diagnostics of invalid ones.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_config::{
     compile::{
         Files,
         finding::{self, Kind},
+        finding_list::part_of_file,
     },
     resource::{ObjectError, ParsedFile, parse_changed_documents},
 };
@@ -77,6 +81,25 @@ impl std::fmt::Display for Diagnostic {
     }
 }
 
+/// Returns the diagnostics of one file among those of a compilation, which are sorted by file.
+pub(crate) fn diagnostics_of<'a>(all: &'a [Diagnostic], file: &str) -> &'a [Diagnostic] {
+    part_of_file(all, file, |diagnostic| &diagnostic.file)
+}
+
+/// Returns the files whose diagnostics differ between two compilations.
+pub(crate) fn files_with_other_diagnostics(old: &[Diagnostic], new: &[Diagnostic]) -> BTreeSet<String> {
+    let mut old = old.chunk_by(|one, other| one.file == other.file).peekable();
+    let mut new = new.chunk_by(|one, other| one.file == other.file).peekable();
+    let mut files = BTreeSet::new();
+    while let Some(first) = old.peek().into_iter().chain(new.peek()).copied().filter_map(<[_]>::first).min() {
+        let is_of_file = |part: &&[Diagnostic]| part.first().is_some_and(|one| one.file == first.file);
+        if old.next_if(is_of_file) != new.next_if(is_of_file) {
+            files.insert(first.file.clone());
+        }
+    }
+    files
+}
+
 /// A file, whether some version of it is in force, and its diagnostics.
 pub type FileStatus = (String, bool, Vec<Diagnostic>);
 
@@ -105,4 +128,26 @@ pub struct SourceSnapshot {
     pub texts: PersistentMap<String, Arc<str>>,
     /// Workloads and gateways as Kubernetes has them; `None` if the source is a directory.
     pub topology: Option<Arc<Topology>>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_differ_if_they_gain_lose_or_change_a_diagnostic() {
+        let list = |entries: &[(&str, u64)]| {
+            let diagnostic = |&(file, line): &(&str, u64)| Diagnostic {
+                file: file.into(),
+                line,
+                field: String::new(),
+                kind: Kind::Invalid,
+                reason: String::new(),
+            };
+            Vec::from_iter(entries.iter().map(diagnostic))
+        };
+        let old = list(&[("gone", 1), ("grown", 1), ("moved", 9), ("same", 1), ("same", 2)]);
+        let new = list(&[("grown", 1), ("grown", 2), ("moved", 3), ("new", 1), ("same", 1), ("same", 2)]);
+        assert_eq!(Vec::from_iter(files_with_other_diagnostics(&old, &new)), ["gone", "grown", "moved", "new"]);
+    }
 }

@@ -1,6 +1,6 @@
 //! Compiles all inputs and publishes the result, once enough inputs are known after a start.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_config::compile::finding::NO_ADDRESS;
 use isthmus_mesh::statement::annex::Annex;
@@ -8,7 +8,7 @@ use isthmus_mesh::statement::annex::Annex;
 use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, unix_ms};
 use crate::{
     failover::Failover,
-    objects::Diagnostic,
+    objects::{Diagnostic, diagnostics_of, files_with_other_diagnostics},
     reconciler::compiler::{CompileInputs, Compiled},
     registry::pods,
 };
@@ -147,13 +147,18 @@ impl Reconciler {
         if compiled.diagnostics == self.compiled.diagnostics {
             return;
         }
-        // Both lists are in order.
-        let is_known = |diagnostic: &&Diagnostic| self.compiled.diagnostics.binary_search(diagnostic).is_ok();
+        let files = files_with_other_diagnostics(&self.compiled.diagnostics, &compiled.diagnostics);
+        let known: BTreeSet<_> =
+            files.iter().flat_map(|file| diagnostics_of(&self.compiled.diagnostics, file)).collect();
+        let current = files.iter().flat_map(|file| diagnostics_of(&compiled.diagnostics, file));
+        let mut new: Vec<_> = current.filter(|one| !known.contains(one)).collect();
         // A lack of addresses is one problem, although it concerns other services after each change in the mesh.
         let lacks_address = |diagnostic: &Diagnostic| diagnostic.reason.contains(NO_ADDRESS);
-        let mut is_lack_logged = self.compiled.diagnostics.iter().any(lacks_address);
-        let new = compiled.diagnostics.iter().filter(|one| !is_known(one));
-        finding_log::log(new.filter(|one| !lacks_address(one) || !std::mem::replace(&mut is_lack_logged, true)));
+        if new.iter().copied().any(lacks_address) {
+            let mut is_lack_logged = self.compiled.diagnostics.iter().any(lacks_address);
+            new.retain(|one| !lacks_address(one) || !std::mem::replace(&mut is_lack_logged, true));
+        }
+        finding_log::log(new.into_iter());
     }
 
     /// Publishes the current snapshot to the feed.

@@ -11,6 +11,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
 use isthmus_config::compile::{
     AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
+    finding_list::{part_of_file, replace_files},
     ingress::gateway_api::status::SharedStatuses,
 };
 use isthmus_config::{
@@ -120,6 +121,8 @@ pub struct Compiler {
     registered: RegisteredWorkloads,
     unregistered: UnregisteredPods,
     node_pods: NodePods,
+    /// The findings of the compilation, with the lines of their fields.
+    diagnostics: Vec<Diagnostic>,
 }
 
 impl Compiler {
@@ -191,6 +194,11 @@ impl Compiler {
         };
         self.compilation = std::mem::take(&mut self.compilation).next_postponing(&all, is_idle);
         let compiled = &self.compilation.compiled;
+        let diagnostics_of = |file: &str| -> Vec<Diagnostic> {
+            let findings = part_of_file(&compiled.findings, file, |finding| &finding.file);
+            findings.iter().map(|finding| diagnostic_from_finding(finding, &inputs.sources.objects)).collect()
+        };
+        replace_files(&mut self.diagnostics, self.compilation.relisted_files(), |one| &one.file, diagnostics_of);
         Compiled {
             revision: inputs.sources.revision,
             resources: compiled.resources.clone(),
@@ -198,11 +206,7 @@ impl Compiler {
             contents: compiled.contents.clone(),
             imports: compiled.imports.clone(),
             rollouts: compiled.rollouts.clone(),
-            diagnostics: compiled
-                .findings
-                .iter()
-                .map(|one| diagnostic_from_finding(one, &inputs.sources.objects))
-                .collect(),
+            diagnostics: self.diagnostics.clone(),
             address_indexes: compiled.address_indexes.clone(),
             failover_by_service: compiled.failover.clone(),
             gateway_statuses: Arc::clone(&compiled.gateway_statuses),

@@ -189,7 +189,7 @@ impl Reconciler {
     fn peer(&self, name: &ClusterName, row: &ClusterRow, unix_ms: u64) -> Option<Peer> {
         // A witness only votes. It has no gateways, so there is no path to it or from it.
         let contents = self.remote_clusters.as_ref().and_then(|remote| remote.contents.get(name));
-        let exports = contents.is_some_and(|contents| !contents.services().is_empty());
+        let exports = contents.is_some_and(|contents| !contents.packed().is_empty());
         let is_witness = row.gateways.is_empty() && row.tunnels == 0 && !exports;
         // Two clusters without an address have a path only by transit. The diagnosis says when they need that.
         let are_apart = row.gateways.is_empty() && row.paths.is_empty() && self.settings.advertised_gateways.is_empty();

@@ -67,9 +67,8 @@ impl RehearsalInputs {
     /// Returns the other clusters that export a service, to whomever.
     pub(crate) fn exporters<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = &'a ClusterName> {
         let key = format!("export/{service}");
-        self.remote.contents.iter().filter_map(move |(cluster, contents)| {
-            contents.services().get(service)?.contains_key(&key).then_some(cluster)
-        })
+        let exporting = self.remote.contents.iter().filter(move |(_, contents)| contents.contains_key(&key));
+        exporting.map(|(cluster, _)| cluster)
     }
 
     pub(crate) fn region_of(&self, cluster: &ClusterName) -> &str {

@@ -17,7 +17,9 @@ const MAX_HANDED_EXPORTS: usize = 10_000;
 impl Reconciler {
     /// Returns the state for a replica that starts without its own.
     pub(super) fn replica_state(&self) -> ReplicaState {
-        let exports = |remote: &RemoteClusters| remote.contents.values().map(|one| one.services().len()).sum::<usize>();
+        let exports = |remote: &RemoteClusters| {
+            remote.contents.values().map(|one| one.exported_services().count()).sum::<usize>()
+        };
         ReplicaState {
             health: self.health.records(),
             failover: self.failover.to_saved(),

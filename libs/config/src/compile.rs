@@ -50,6 +50,7 @@ mod draft;
 mod failover;
 mod filters;
 pub mod finding;
+pub mod finding_list;
 mod gateway_api;
 pub mod ingress;
 mod inputs;

@@ -7,6 +7,7 @@ pub mod extension;
 pub mod lww_map;
 pub mod operation;
 pub mod operation_ends;
+pub mod packed;
 pub mod single_active;
 
 use std::collections::BTreeMap;

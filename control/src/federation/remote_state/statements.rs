@@ -10,7 +10,7 @@ use isthmus_mesh::statement::{
 };
 use isthmus_wire::federation::SignedStatement;
 
-use super::verified::Verified;
+use super::verified::{Stored, Verified};
 use crate::remote_clusters::version_of;
 
 /// The maximum number of statements that are kept of one cluster, including deletions of this epoch. Ten thousand
@@ -59,15 +59,15 @@ impl ClusterStatements {
         let known = self.get(&key);
         let returns = self.lost.contains(&key) && self.latest.version(&key) == Some(version);
         let completes = returns || known.is_some_and(|known| known.is_completed_by(&statement));
-        let same = known.map(|known| Arc::clone(&known.content)).filter(|known| **known == *content);
+        let stored = Stored::new(content);
+        let same = known.map(|known| &known.content).filter(|known| **known == stored).cloned();
         let is_new = same.is_none();
         let annex = content.cluster_info().and_then(|_| Annex::from_extension(&statement.extension));
-        // Unlike a decoded value, its clone has no spare capacity.
-        let verified = Arc::new(Verified::new(statement, same.unwrap_or_else(|| Arc::new(content.clone()))));
+        let verified = Arc::new(Verified::new(statement, same.unwrap_or(stored)));
         if let Content::Epoch { keys } = content {
             return self.begin_epoch(verified, keys.clone());
         }
-        let shared = Arc::clone(&verified.content);
+        let shared = verified.content.clone();
         let outcome = if completes {
             self.latest.complete(&key, version, verified)
         } else {
@@ -77,12 +77,11 @@ impl ClusterStatements {
             _ if outcome == Outcome::Stale => return Applied::Stale,
             Content::Deleted { .. } => self.remove_content(&key),
             Content::ClusterInfo(_) if self.contents.annex().map(AsRef::as_ref) != annex.as_ref() || is_new => {
-                let contents = Arc::make_mut(&mut self.contents);
-                contents.insert(shared);
-                contents.set_annex(annex);
+                self.insert_content(shared);
+                Arc::make_mut(&mut self.contents).set_annex(annex);
                 true
             }
-            _ => is_new && Arc::make_mut(&mut self.contents).insert(shared),
+            _ => is_new && self.insert_content(shared),
         };
         self.lost.remove(&key);
         self.outdated.remove(&key);
@@ -119,14 +118,22 @@ impl ClusterStatements {
         }
         if let Some(epoch) = self.epoch.take()
             && !self.outdated.remove("epoch")
-            && let Content::Epoch { keys } = epoch.content.as_ref()
+            && let Some(Content::Epoch { keys }) = epoch.content.unpack().as_deref()
         {
             self.begin_epoch(Arc::clone(&epoch), keys.clone());
         }
     }
 
+    fn insert_content(&mut self, content: Stored) -> bool {
+        let contents = Arc::make_mut(&mut self.contents);
+        match content {
+            Stored::Packed(packed) => contents.insert_packed(packed),
+            Stored::Other(content) => contents.insert(content),
+        }
+    }
+
     fn remove_content(&mut self, key: &str) -> bool {
-        self.contents.get(key).is_some() && Arc::make_mut(&mut self.contents).remove(key)
+        self.contents.contains_key(key) && Arc::make_mut(&mut self.contents).remove(key)
     }
 
     /// Removes what is in force under a key, because the local member no longer has it. Returns true if there was any.

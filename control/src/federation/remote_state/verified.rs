@@ -4,16 +4,38 @@ use std::sync::Arc;
 
 use isthmus_mesh::{
     name::{ClusterName, MeshDomain},
-    statement::{Content, Version, extension::Encoded},
+    statement::{Content, Version, extension::Encoded, packed::PackedContent},
 };
 use isthmus_wire::federation::SignedStatement;
 
 use crate::remote_clusters::version_of;
 
+/// The content of a statement in the form in which the index of its cluster has it too.
+#[derive(Clone, PartialEq)]
+pub(super) enum Stored {
+    /// An export or a summary.
+    Packed(PackedContent),
+    Other(Arc<Content>),
+}
+
+impl Stored {
+    pub(super) fn new(content: &Content) -> Self {
+        // Unlike a decoded value, its clone has no spare capacity.
+        PackedContent::new(content).map_or_else(|| Self::Other(Arc::new(content.clone())), Self::Packed)
+    }
+
+    pub(super) fn unpack(&self) -> Option<Arc<Content>> {
+        match self {
+            Self::Packed(packed) => packed.unpack().map(Arc::new),
+            Self::Other(content) => Some(Arc::clone(content)),
+        }
+    }
+}
+
 /// The content of a statement, and what else it takes to write the statement as it was signed.
 pub(super) struct Verified {
     pub(super) version: Version,
-    pub(super) content: Arc<Content>,
+    pub(super) content: Stored,
     signature: Box<[u8]>,
     extension_signature: Box<[u8]>,
     /// The signed bytes, if this release encodes the content differently, as it does if it does not know a field.
@@ -21,10 +43,11 @@ pub(super) struct Verified {
 }
 
 impl Verified {
-    pub(super) fn new(statement: SignedStatement, content: Arc<Content>) -> Self {
+    pub(super) fn new(statement: SignedStatement, content: Stored) -> Self {
         let version = version_of(&statement);
         let signed = Encoded { content: statement.content, extension: statement.extension };
-        let is_reproducible = content.encode().is_ok_and(|encoded| encoded == signed);
+        let is_reproducible =
+            content.unpack().is_some_and(|content| content.encode().is_ok_and(|encoded| encoded == signed));
         Self {
             version,
             content,
@@ -51,12 +74,12 @@ impl Verified {
 
     /// Returns the statement as it was signed. [`Self::new`] has seen that it can be encoded.
     pub(super) fn to_signed(&self, mesh: &MeshDomain, cluster: &ClusterName) -> Option<SignedStatement> {
-        let Encoded { content, extension } =
-            self.original.as_deref().cloned().or_else(|| self.content.encode().ok())?;
+        let unpacked = self.content.unpack()?;
+        let Encoded { content, extension } = self.original.as_deref().cloned().or_else(|| unpacked.encode().ok())?;
         Some(SignedStatement {
             mesh: mesh.to_string(),
             cluster: cluster.to_string(),
-            key: self.content.key(),
+            key: unpacked.key(),
             epoch: self.version.epoch,
             number: self.version.number,
             content,

@@ -1,21 +1,18 @@
 //! Keeps the status that each object is to have, and computes it again only for objects whose inputs changed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
-use isthmus_config::compile::Files;
+use isthmus_config::compile::{Files, finding_list::replace_files};
 use isthmus_inject::values::Istio;
 use isthmus_kubernetes::{
     Cache, cache,
     istio_objects::selects_only_istio,
     status::{StatusUpdate, StatusUpdates},
 };
-use isthmus_mesh::{changed_keys::changed_keys, name::ClusterName};
+use isthmus_mesh::name::ClusterName;
 
 use crate::{
-    objects::{Diagnostic, Objects},
+    objects::{Diagnostic, Objects, diagnostics_of, files_with_other_diagnostics},
     sources::{conditions, last_valid::ValidatedFiles},
 };
 
@@ -25,8 +22,8 @@ pub(super) struct DesiredStatuses {
     updates: StatusUpdates,
     statuses: cache::Statuses,
     objects: Files,
-    /// The findings of each document that had any.
-    findings: BTreeMap<String, Vec<Diagnostic>>,
+    /// The findings, sorted by document.
+    findings: Vec<Diagnostic>,
     /// The documents that had errors.
     invalid: BTreeSet<String>,
     /// The documents with findings or errors that concerned only the pods of a running Istio.
@@ -36,19 +33,17 @@ pub(super) struct DesiredStatuses {
 impl DesiredStatuses {
     /// Returns true if the updates were computed from other findings. A compilation sorts its findings by document.
     pub(super) fn has_other_findings(&self, findings: &[Diagnostic]) -> bool {
-        self.findings.values().flatten().ne(findings)
+        self.findings != findings
     }
 
     /// Returns the documents whose findings have changed.
-    fn replace_findings(&mut self, findings: &[Diagnostic]) -> Vec<String> {
+    fn replace_findings(&mut self, findings: &[Diagnostic]) -> BTreeSet<String> {
         if !self.has_other_findings(findings) {
-            return vec![];
+            return BTreeSet::new();
         }
-        let old = std::mem::take(&mut self.findings);
-        for finding in findings {
-            self.findings.entry(finding.file.clone()).or_default().push(finding.clone());
-        }
-        changed_keys(&old, &self.findings, Vec::eq).into_iter().cloned().collect()
+        let changed = files_with_other_diagnostics(&self.findings, findings);
+        replace_files(&mut self.findings, &changed, |one| &one.file, |file| diagnostics_of(findings, file).to_vec());
+        changed
     }
 
     /// Returns true if the pods of both meshes have changed such that other objects are left to Istio now.
@@ -61,7 +56,7 @@ impl DesiredStatuses {
         let is_left = |name: &&String| {
             cache.statuses().get(*name).is_some_and(|object| selects_only_istio(cache, istio, object.kind, &object.key))
         };
-        self.findings.keys().chain(&self.invalid).filter(is_left).cloned().collect()
+        self.findings.iter().map(|finding| &finding.file).chain(&self.invalid).filter(is_left).cloned().collect()
     }
 
     /// Returns the updates for the current objects. `findings` are those of a compilation of `files`.
@@ -86,7 +81,7 @@ impl DesiredStatuses {
         self.left_to_istio = left_to_istio;
         for name in due {
             let update = statuses.get(&name).zip(files.status(&name)).and_then(|(object, status)| {
-                let findings = self.findings.get(&name).into_iter().flatten().collect();
+                let findings = diagnostics_of(&self.findings, &name).iter().collect();
                 // A new replica of control needs the version in force of an invalid guard.
                 let last_valid =
                     files.superseded_text(&name).filter(|_| object.kind.shares_last_valid()).map(String::from);

@@ -25,7 +25,7 @@ use super::{
 /// The most services that are reported for having no address. Thousands of equal findings would hide all others.
 const MAX_MISSING_ADDRESSES: usize = 20;
 
-/// Returns the findings of services and references, in no order.
+/// Returns the findings that depend on several objects or services, in no order.
 pub(super) fn findings(
     context: &Context,
     cluster: &LocalCluster,
@@ -33,11 +33,9 @@ pub(super) fn findings(
     services: &Services,
     index: &ServiceIndex,
 ) -> Vec<Finding> {
-    let reporting: Vec<_> =
-        index.with_findings.iter().filter_map(|name| services.get(name).map(AsRef::as_ref)).collect();
-    let of_services = reporting.iter().flat_map(|service| service.findings());
-    let mut findings: Vec<_> = objects.findings().chain(of_services).cloned().collect();
-    findings.extend(lost_hosts(&reporting));
+    let losers: Vec<_> =
+        index.with_lost_hosts.iter().filter_map(|name| services.get(name).map(AsRef::as_ref)).collect();
+    let mut findings = lost_hosts(&losers);
     findings.extend(misplaced::policies(objects, &context.roots));
     regions::check(context, cluster, objects, &mut findings);
     references::check_policies(objects, services, &mut findings);

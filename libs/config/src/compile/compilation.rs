@@ -19,6 +19,7 @@ use super::{
     AcceptedLosses, Compiled, Files, Finding, Inputs, LocalCluster, WorkloadSet, check, cluster_proxy, compiled,
     context::Context,
     draft::{Draft, workload_entries::WorkloadEntries},
+    finding_list::{FindingList, Origin},
     gateway_api::backend_tls,
     inputs::{
         export_defaults::DefaultedFiles,
@@ -84,6 +85,8 @@ pub struct Compilation {
     node_keys: BTreeSet<String>,
     /// The findings that depend on the failover of all services.
     policy_findings: Vec<Finding>,
+    findings: FindingList,
+    relisted_files: BTreeSet<String>,
 }
 
 impl Compilation {
@@ -113,6 +116,12 @@ impl Compilation {
     #[must_use]
     pub fn accepted_losses(&self) -> AcceptedLosses {
         self.objects.accepted_losses().clone()
+    }
+
+    /// Returns the files whose findings may differ from those of the previous compilation.
+    #[must_use]
+    pub fn relisted_files(&self) -> &BTreeSet<String> {
+        &self.relisted_files
     }
 
     pub(crate) fn files(&self) -> &Arc<Files> {
@@ -240,15 +249,10 @@ impl Compilation {
         findings.extend(self.entries.findings(&self.workloads));
         findings.extend(self.security.findings().chain(self.waypoints.findings()).cloned());
         findings.extend(self.pod_labels.findings(&self.waypoints, objects));
-        self.limits.complete(&mut findings);
-        findings.sort();
-        // A VirtualService with several hosts reports the same errors for each.
-        findings.dedup();
-        for Finding { file, position, line, .. } in &mut findings {
-            let lines = inputs.files.get(file).map(|objects| objects.lines()).unwrap_or_default();
-            *line = position.and_then(|position| lines.get(position).copied()).unwrap_or_default();
-        }
-        compiled.findings = findings;
+        self.findings.set(Origin::Shared, &findings);
+        self.findings.set(Origin::Objects, objects.findings());
+        self.findings.set(Origin::Limits, &self.limits.findings());
+        self.relisted_files = self.findings.update(&mut compiled.findings, inputs.files, &self.limits);
     }
 
     fn compile_shared_objects(&mut self, inputs: &Inputs<'_>, outdated: &Outdated<'_>) {
@@ -451,6 +455,7 @@ impl Compilation {
     fn remove_service(&mut self, name: &ServiceName) {
         let Some(service) = self.services.remove(name) else { return };
         self.index.remove(name, &service);
+        self.findings.set(Origin::Service(name.clone()), []);
         self.compiled.failover.remove(name);
         self.compiled.rollouts.remove(name);
         self.replace_clusterset(name, ClusterSet::default());
@@ -484,7 +489,7 @@ impl Compilation {
             let Some(compiled) = self.services.get_mut(&name) else { continue };
             let previous = std::mem::replace(&mut compiled.callers, namespaces.clone());
             compiled.route_findings = findings;
-            self.index.update_findings(&name, compiled);
+            self.findings.set(Origin::Service(name.clone()), compiled.findings());
             previous.difference(&namespaces).for_each(|gone| self.remove_resource(&caller_routing_key(gone, &name)));
             self.put_resource(resource);
             callers.into_iter().for_each(|routing| self.put_resource(Resource::CallerRouting(routing)));

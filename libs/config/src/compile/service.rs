@@ -8,6 +8,7 @@ mod drained_zones;
 pub(super) mod endpoints;
 pub(super) mod export;
 mod export_limits;
+pub(super) mod head;
 mod import;
 pub(super) mod managed;
 pub(super) mod references;
@@ -23,7 +24,7 @@ use std::{
 
 use isthmus_mesh::{
     mcs::ServiceProperties,
-    model::{self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, Service, TrafficPolicy, TransitExclusion},
+    model::{self, ALL_CALLERS, CallerRouting, Endpoint, Endpoints, Service, TransitExclusion},
     name::{ClusterName, ServiceName},
     split::{self, Split},
     statement::Content,
@@ -32,6 +33,7 @@ use isthmus_mesh::{
 use self::{
     clusterset::ClusterSet,
     compiled_service::{CompiledService, Services},
+    head::ServiceHead,
     import::Exports,
     rollout::ServiceRollout,
 };
@@ -113,7 +115,8 @@ impl<'a> Sources<'a> {
 
     /// Returns what the exports of the other clusters say. It counts for a service that has no Service here.
     fn imported_properties(&self, name: &ServiceName) -> Option<ServiceProperties> {
-        let remote = self.remotes.accepted_exports(name, self.context.importer());
+        let published = self.remotes.published(name);
+        let remote = published.accepted_exports(self.context.importer());
         let exports = Exports { local_cluster: &self.context.local_cluster, local: None, remote: &remote };
         exports.merge().map(|merged| merged.properties)
     }
@@ -151,7 +154,8 @@ impl CompiledService {
     ) -> (Self, Outputs) {
         let Sources { inputs, context, objects, remotes, .. } = sources;
         let objects = objects.of_service(name);
-        let exports = remotes.accepted_exports(name, context.importer());
+        let published = remotes.published(name);
+        let exports = published.accepted_exports(context.importer());
         let candidates = sources.candidates(name.namespace());
         let mut endpoints = endpoints::build(name, draft.as_ref(), &draft::slices(objects), &candidates, &exports);
         if let Some(draft) = &draft {
@@ -166,11 +170,11 @@ impl CompiledService {
         let transit_exclusion = context.policies.transit_exclusion(name, &failover.policy, &context.remote_regions);
         let endpoint_labels = endpoint_labels(draft.as_ref(), &endpoints);
         let ready_labels = draft.as_ref().map(|draft| ready_labels(draft, &endpoints)).unwrap_or_default();
-        let mut clusterset = ClusterSet::new(name, draft.as_ref(), sources, &exports, &endpoints, addresses);
+        let mut clusterset = ClusterSet::new(name, draft.as_ref(), sources, &published, &endpoints, addresses);
         let unmeshed = endpoints.local.extract_if(.., |endpoint| !endpoint.has_sidecar()).collect();
         let is_imported = !exports.is_empty();
         let mut findings = std::mem::take(&mut clusterset.findings);
-        let rollout = ServiceRollout::new(name, draft.as_ref(), sources, &mut findings);
+        let rollout = ServiceRollout::new(name, draft.as_ref(), sources, &published, &mut findings);
         if let Some(draft) = &draft {
             findings.extend(draft.findings.iter().chain(&draft.routing.findings).chain(&draft.host.findings).cloned());
             endpoints::check_target_ports(draft, &endpoints.local, &mut findings);
@@ -221,7 +225,8 @@ impl CompiledService {
 
     /// Returns the service and its routings as the feed has them, after checking the destinations of its routes.
     pub(super) fn resolve(&self, services: &Services, findings: &mut Vec<Finding>) -> (Service, Vec<CallerRouting>) {
-        let (mut service, mut callers) = (self.service.clone(), vec![]);
+        let mut service = self.service.to_service();
+        let mut callers = vec![];
         if let Some(routed) = self.routed_host() {
             service.ports = routed.ports(|name| services.get(name).map_or(&[][..], |sibling| &sibling.service.ports));
         }
@@ -307,7 +312,7 @@ fn endpoint_labels(draft: Option<&Draft>, endpoints: &Endpoints) -> BTreeSet<BTr
 }
 
 /// Builds the service for clients. It has the ports of the local Service, and then those that only the import has.
-fn service(name: &ServiceName, draft: Option<&Draft>, set: &ClusterSet, addresses: Addresses) -> Service {
+fn service(name: &ServiceName, draft: Option<&Draft>, set: &ClusterSet, addresses: Addresses) -> ServiceHead {
     let defined = draft.filter(|draft| draft.defined);
     let clusterset = set.import.is_some();
     let mut ports = match (defined, draft) {
@@ -318,7 +323,7 @@ fn service(name: &ServiceName, draft: Option<&Draft>, set: &ClusterSet, addresse
     let local: BTreeSet<_> = ports.iter().map(|port| port.port).collect();
     ports.extend(set.remote_ports.iter().filter(|port| !local.contains(&port.port)).cloned());
     let exported = defined.and_then(|draft| draft.exported.clone());
-    Service {
+    ServiceHead {
         name: name.clone(),
         global: draft.is_some_and(|draft| draft.global),
         clusterset,
@@ -327,17 +332,11 @@ fn service(name: &ServiceName, draft: Option<&Draft>, set: &ClusterSet, addresse
         cluster_ips: draft.map(|draft| draft.addresses.clone()).unwrap_or_default(),
         ports,
         exported,
-        routes: vec![],
-        stream_routes: vec![],
-        added_ports: vec![],
-        grpc_web_ports: vec![],
-        subsets: BTreeMap::new(),
-        policy: TrafficPolicy::default(),
     }
 }
 
 /// Returns the only port of the local Service, or else of the first export, if other clusters have added ports.
-fn sole_port(service: &Service, draft: Option<&Draft>, exports: &[Exported<'_>]) -> Option<u16> {
+fn sole_port(service: &ServiceHead, draft: Option<&Draft>, exports: &[Exported<'_>]) -> Option<u16> {
     let local = draft.filter(|draft| draft.defined).map(|draft| &draft.ports);
     let [only] = local.or_else(|| exports.first().map(|exported| &exported.export.ports))?.as_slice() else {
         return None;

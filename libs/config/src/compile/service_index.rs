@@ -11,7 +11,7 @@ use super::{inputs::workload_changes::Changed, service::compiled_service::Compil
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServiceIndex {
-    pub(crate) with_findings: BTreeSet<ServiceName>,
+    pub(crate) with_lost_hosts: BTreeSet<ServiceName>,
     pub(crate) without_address: BTreeSet<ServiceName>,
     /// Those whose routes depend on delegate VirtualServices.
     pub(crate) delegating: BTreeSet<ServiceName>,
@@ -22,6 +22,9 @@ pub(crate) struct ServiceIndex {
 impl ServiceIndex {
     pub(crate) fn insert(&mut self, name: &ServiceName, service: &CompiledService) {
         self.selectors.insert(name, service);
+        if !service.lost_hosts().is_empty() {
+            self.with_lost_hosts.insert(name.clone());
+        }
         if service.address_index().is_none() {
             self.without_address.insert(name.clone());
         }
@@ -35,21 +38,13 @@ impl ServiceIndex {
 
     pub(crate) fn remove(&mut self, name: &ServiceName, service: &CompiledService) {
         self.selectors.remove(name, service);
-        for names in [&mut self.with_findings, &mut self.without_address, &mut self.delegating] {
+        for names in [&mut self.with_lost_hosts, &mut self.without_address, &mut self.delegating] {
             names.remove(name);
         }
         for dependency in service.dependencies() {
             if self.referrers.get_mut(&dependency).is_some_and(|names| names.remove(name) && names.is_empty()) {
                 self.referrers.remove(&dependency);
             }
-        }
-    }
-
-    pub(crate) fn update_findings(&mut self, name: &ServiceName, service: &CompiledService) {
-        if service.findings().next().is_none() && service.lost_hosts().is_empty() {
-            self.with_findings.remove(name);
-        } else {
-            self.with_findings.insert(name.clone());
         }
     }
 

@@ -96,7 +96,7 @@ impl Splitter<'_> {
         let service = self.services.get(name).filter(|service| is_own && !service.is_external());
         let service =
             service.ok_or_else(|| format!("its route leads to {name}, which is no Service of its namespace"))?;
-        let port = destination_port(to, &service.service, called)?;
+        let port = destination_port(to, &service.service.to_service(), called)?;
         let subset = to.subset.as_ref().and_then(|subset| service.routing()?.general.subset(subset));
         let labels = subset.map(|subset| subset.labels.clone()).unwrap_or_default();
         if labels.len() > MAX_ATTRIBUTES {

@@ -1,11 +1,18 @@
-//! The contents of one cluster's statements, with exports and summaries by service. It is built as statements arrive, so
-//! that a change of one service costs nothing for the others.
+//! The contents of one cluster's statements. It is built as statements arrive, so that a change of one service costs
+//! nothing for the others. Exports and summaries are [packed](super::packed).
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Content, annex::Annex};
+use super::{
+    Content, Export, Summary,
+    annex::Annex,
+    packed::{EXPORT_PREFIX, PackedContent, SUMMARY_PREFIX},
+};
 use crate::{changed_keys::is_same, name::ServiceName, persistent_map::PersistentMap};
 
 /// The export and the summaries of one service, by key.
@@ -15,7 +22,9 @@ pub type ServiceContents = BTreeMap<String, Arc<Content>>;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "BTreeMap<String, Arc<Content>>", into = "BTreeMap<String, Arc<Content>>")]
 pub struct ContentIndex {
-    services: PersistentMap<ServiceName, Arc<ServiceContents>>,
+    packed: PersistentMap<Arc<str>, PackedContent>,
+    /// What [`Self::services`] has made of `packed`. Control never asks for it.
+    unpacked: OnceLock<PersistentMap<ServiceName, Arc<ServiceContents>>>,
     others: BTreeMap<String, Arc<Content>>,
     annex: Option<Arc<Annex>>,
 }
@@ -23,38 +32,44 @@ pub struct ContentIndex {
 impl ContentIndex {
     /// Sets the content under its key. Returns false if it was there already.
     pub fn insert(&mut self, content: Arc<Content>) -> bool {
+        if let Some(packed) = PackedContent::new(&content) {
+            return self.insert_packed(packed);
+        }
         let key = content.key();
-        if self.get(&key).is_some_and(|known| is_same(known, &content)) {
+        if self.others.get(&key).is_some_and(|known| is_same(known, &content)) {
             return false;
         }
-        match content.service() {
-            Some(service) => {
-                let service = service.clone();
-                let mut contents = self.services.remove(&service).unwrap_or_default();
-                Arc::make_mut(&mut contents).insert(key, content);
-                self.services.insert(service, contents);
-            }
-            None => drop(self.others.insert(key, content)),
+        self.others.insert(key, content);
+        true
+    }
+
+    /// Sets an export or a summary under its key. Returns false if it was there already.
+    pub fn insert_packed(&mut self, packed: PackedContent) -> bool {
+        if self.packed.get(packed.key()) == Some(&packed) {
+            return false;
         }
+        self.unpacked.take();
+        self.packed.insert(Arc::clone(packed.key()), packed);
         true
     }
 
     /// Removes the content under a key. Returns false if there was none.
     pub fn remove(&mut self, key: &str) -> bool {
-        let Some(service) = service_of_key(key) else { return self.others.remove(key).is_some() };
-        let Some(mut contents) = self.services.remove(&service) else { return false };
-        let was_there = Arc::make_mut(&mut contents).remove(key).is_some();
-        if !contents.is_empty() {
-            self.services.insert(service, contents);
-        }
-        was_there
+        self.unpacked.take();
+        self.packed.remove(key).is_some() || self.others.remove(key).is_some()
     }
 
-    /// Returns the content under a key.
+    /// Returns true if there is a content under a key.
+    #[must_use]
+    pub fn contains_key(&self, key: &str) -> bool {
+        self.packed.contains_key(key) || self.others.contains_key(key)
+    }
+
+    /// Returns the content under a key. For the key of an export or a summary, it costs what [`Self::services`] costs.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Arc<Content>> {
         match service_of_key(key) {
-            Some(service) => self.services.get(&service)?.get(key),
+            Some(service) => self.services().get(&service)?.get(key),
             None => self.others.get(key),
         }
     }
@@ -70,10 +85,57 @@ impl ContentIndex {
         self.annex = annex.map(Arc::new);
     }
 
-    /// Returns the exports and summaries by service.
+    /// Returns the exports and summaries by key.
+    #[must_use]
+    pub fn packed(&self) -> &PersistentMap<Arc<str>, PackedContent> {
+        &self.packed
+    }
+
+    /// Returns the export of a service, still packed.
+    #[must_use]
+    pub fn packed_export(&self, service: &ServiceName) -> Option<&PackedContent> {
+        self.packed.get(format!("{EXPORT_PREFIX}{service}").as_str())
+    }
+
+    /// Returns the export of a service.
+    #[must_use]
+    pub fn export(&self, service: &ServiceName) -> Option<Export> {
+        self.packed_export(service)?.export()
+    }
+
+    /// Returns the names of the exported services.
+    pub fn exported_services(&self) -> impl Iterator<Item = ServiceName> {
+        self.packed.with_prefix(EXPORT_PREFIX).filter_map(|(key, _)| service_of_key(key))
+    }
+
+    /// Returns the summaries of a service in the order of their keys.
+    #[must_use]
+    pub fn summaries(&self, service: &ServiceName) -> Vec<Summary> {
+        self.packed.with_prefix(&summary_prefix(service)).filter_map(|(_, packed)| packed.summary()).collect()
+    }
+
+    /// Returns true if a service has a summary.
+    #[must_use]
+    pub fn has_summaries(&self, service: &ServiceName) -> bool {
+        self.packed.with_prefix(&summary_prefix(service)).next().is_some()
+    }
+
+    /// Returns the exports and summaries by service. It unpacks all of them, and keeps the result until the next change.
+    /// [`Self::export`] and [`Self::summaries`] unpack only what is asked for.
     #[must_use]
     pub fn services(&self) -> &PersistentMap<ServiceName, Arc<ServiceContents>> {
-        &self.services
+        self.unpacked.get_or_init(|| {
+            let mut services = BTreeMap::<ServiceName, ServiceContents>::new();
+            for (key, content) in self.unpack_all() {
+                let Some(service) = content.service().cloned() else { continue };
+                services.entry(service).or_default().insert(key, content);
+            }
+            services.into_iter().map(|(service, contents)| (service, Arc::new(contents))).collect()
+        })
+    }
+
+    fn unpack_all(&self) -> impl Iterator<Item = (String, Arc<Content>)> {
+        self.packed.iter().filter_map(|(key, packed)| Some((key.to_string(), Arc::new(packed.unpack()?))))
     }
 
     /// Returns what is neither an export nor a summary. There is little of it in any cluster.
@@ -82,20 +144,22 @@ impl ContentIndex {
     }
 }
 
+fn summary_prefix(service: &ServiceName) -> String {
+    format!("{SUMMARY_PREFIX}{service}/")
+}
+
 /// Returns the service in the key of an export or a summary.
 #[must_use]
 pub fn service_of_key(key: &str) -> Option<ServiceName> {
-    let rest = key.strip_prefix("export/").or_else(|| key.strip_prefix("summary/"))?;
+    let rest = key.strip_prefix(EXPORT_PREFIX).or_else(|| key.strip_prefix(SUMMARY_PREFIX))?;
     let mut parts = rest.splitn(3, '/');
     ServiceName::new(parts.next()?, parts.next()?).ok()
 }
 
 impl PartialEq for ContentIndex {
     fn eq(&self, other: &Self) -> bool {
-        let Self { services, others, annex } = self;
-        services.changes_since(&other.services, is_same).next().is_none()
-            && *others == other.others
-            && *annex == other.annex
+        let Self { packed, unpacked: _, others, annex } = self;
+        *packed == other.packed && *others == other.others && *annex == other.annex
     }
 }
 
@@ -117,8 +181,9 @@ impl From<BTreeMap<String, Arc<Content>>> for ContentIndex {
 
 impl From<ContentIndex> for BTreeMap<String, Arc<Content>> {
     fn from(index: ContentIndex) -> Self {
-        let of_services = index.services.values().cloned().flat_map(Arc::unwrap_or_clone);
-        of_services.chain(index.others).collect()
+        let mut contents: Self = index.unpack_all().collect();
+        contents.extend(index.others);
+        contents
     }
 }
 
@@ -149,5 +214,19 @@ mod tests {
         assert!(index.remove("export/shop/cart") && !index.remove("export/shop/cart"));
         assert!(index.remove("card") && !index.remove("summary/shop/api/z/g"));
         assert_eq!(index.services().len(), 1);
+    }
+
+    #[test]
+    fn a_service_has_no_summaries_of_one_whose_name_begins_with_its_own() {
+        let summary = serde_json::json!({
+            "kind": "summary", "service": "shop/cart-2", "zone": "a", "group": "g", "labels": {}, "identities": [],
+            "count": {"ready": 1, "draining": 0, "unready": 0, "unknown": 0}, "weight": 1,
+        });
+        let summary = Arc::new(serde_json::from_value(summary).unwrap());
+        let index: ContentIndex = [export("cart", Consumers::All), summary].into_iter().collect();
+        let [cart, other] = ["cart", "cart-2"].map(|name| ServiceName::new("shop", name).unwrap());
+        assert!(index.export(&cart).is_some() && !index.has_summaries(&cart));
+        assert!(index.export(&other).is_none() && index.summaries(&other).len() == 1);
+        assert_eq!(Vec::from_iter(index.exported_services()), [cart]);
     }
 }

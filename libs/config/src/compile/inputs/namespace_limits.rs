@@ -150,14 +150,14 @@ impl NamespaceLimits {
         self.positions.insert(file.to_string(), positions);
     }
 
-    /// Gives findings about admitted objects their written positions, and adds a finding for each refused object.
-    pub(crate) fn complete(&self, findings: &mut Vec<Finding>) {
-        for Finding { file, position, .. } in findings.iter_mut() {
-            if let Some(positions) = self.positions.get(file) {
-                *position = position.and_then(|admitted| positions.get(admitted).copied());
-            }
-        }
-        findings.extend(self.refused.iter().map(|((file, position), refusal)| Finding {
+    /// Returns where an object stands in its file, given its position among the admitted objects.
+    pub(crate) fn written_position(&self, file: &str, admitted: usize) -> Option<usize> {
+        self.positions.get(file).map_or(Some(admitted), |positions| positions.get(admitted).copied())
+    }
+
+    /// Returns a finding for each refused object, with its written position.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let finding = |((file, position), refusal): (&Place, &Refusal)| Finding {
             file: file.to_string(),
             position: Some(*position),
             line: 0,
@@ -165,7 +165,8 @@ impl NamespaceLimits {
             kind: Kind::FullyInvalid,
             reason: refusal.reason.clone(),
             is_advice: false,
-        }));
+        };
+        self.refused.iter().map(finding).collect()
     }
 }
 

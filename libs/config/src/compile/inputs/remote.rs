@@ -1,14 +1,16 @@
-//! The remote clusters, as the services that they export depend on them.
+//! The remote clusters, as the services that they export depend on them. Their exports and summaries stay packed, and are
+//! unpacked only for the time in which their service is compiled.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cell::OnceCell, collections::BTreeMap, sync::Arc};
 
 use isthmus_mesh::{
-    changed_keys::{changed_keys, is_same},
+    changed_keys::changed_keys,
     failover::tiers,
     name::{ClusterName, ServiceName, TrustDomain},
     statement::{
-        ClusterInfo, Content, Export, ImportRules, Summary,
-        content_index::{ContentIndex, ServiceContents},
+        ClusterInfo, Export, ImportRules, Summary,
+        content_index::{ContentIndex, service_of_key},
+        packed::PackedContent,
     },
 };
 
@@ -38,8 +40,8 @@ impl Remote {
 
     /// Returns the export of a service if it has endpoints. Repair may bring the export before its endpoints, and their
     /// first arrival is no routine change.
-    fn served_export(&self, service: &ServiceName) -> Option<&Export> {
-        export_among(self.contents.services().get(service).filter(|contents| contents.len() > 1)?)
+    fn served_export(&self, service: &ServiceName) -> Option<&PackedContent> {
+        self.contents.packed_export(service).filter(|_| self.contents.has_summaries(service))
     }
 
     fn has_same_export(&self, other: &Self, service: &ServiceName) -> bool {
@@ -49,13 +51,6 @@ impl Remote {
 
 fn cluster_info(contents: &ContentIndex) -> Option<&ClusterInfo> {
     contents.get("card")?.cluster_info()
-}
-
-fn export_among(contents: &ServiceContents) -> Option<&Export> {
-    contents.values().find_map(|content| match content.as_ref() {
-        Content::Export(export) => Some(export),
-        _ => None,
-    })
 }
 
 /// A change of a service in a remote cluster.
@@ -71,7 +66,7 @@ pub(crate) struct Exported<'a> {
     pub(crate) cluster: &'a ClusterName,
     pub(crate) remote: &'a Remote,
     pub(crate) export: &'a Export,
-    contents: &'a ServiceContents,
+    summaries: &'a OnceCell<Vec<Summary>>,
 }
 
 /// The local cluster, with its rules for the exports of other clusters.
@@ -84,18 +79,46 @@ pub(crate) struct Importer<'a> {
 impl<'a> Exported<'a> {
     /// Returns true if it is exported to this cluster, and this cluster accepts it.
     pub(crate) fn is_accepted(&self, importer: Importer<'_>) -> bool {
-        let name = &self.export.service;
-        // Another cluster must not take the name of a host outside Kubernetes.
-        name.is_kubernetes()
-            && self.export.consumers.include(importer.cluster)
-            && importer.rules.accept(name.namespace(), self.cluster)
+        importer.accepts(self.cluster, self.export)
     }
 
     pub(crate) fn summaries(&self) -> impl Iterator<Item = &'a Summary> + use<'a> {
-        self.contents.values().filter_map(|content| match content.as_ref() {
-            Content::Summary(summary) => Some(summary),
-            _ => None,
+        self.summaries.get_or_init(|| self.remote.contents.summaries(&self.export.service)).iter()
+    }
+}
+
+impl Importer<'_> {
+    fn accepts(self, exporter: &ClusterName, export: &Export) -> bool {
+        let name = &export.service;
+        // Another cluster must not take the name of a host outside Kubernetes.
+        name.is_kubernetes() && export.consumers.include(self.cluster) && self.rules.accept(name.namespace(), exporter)
+    }
+}
+
+/// What the other clusters publish about one service, in the order of their names.
+pub(crate) struct Published<'a>(Vec<Unpacked<'a>>);
+
+struct Unpacked<'a> {
+    cluster: &'a ClusterName,
+    remote: &'a Remote,
+    export: Export,
+    summaries: OnceCell<Vec<Summary>>,
+}
+
+impl Published<'_> {
+    /// Returns all exports, whomever they are for.
+    pub(crate) fn exports(&self) -> impl Iterator<Item = Exported<'_>> {
+        self.0.iter().map(|Unpacked { cluster, remote, export, summaries }| Exported {
+            cluster,
+            remote,
+            export,
+            summaries,
         })
+    }
+
+    /// Returns the exports that this cluster may use.
+    pub(crate) fn accepted_exports(&self, importer: Importer<'_>) -> Vec<Exported<'_>> {
+        self.exports().filter(|exported| exported.is_accepted(importer)).collect()
     }
 }
 
@@ -103,15 +126,8 @@ impl<'a> Exported<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Remotes {
     clusters: BTreeMap<ClusterName, Remote>,
-    /// The clusters that publish anything about each service, in order.
-    publishers: BTreeMap<ServiceName, Vec<Publisher>>,
-}
-
-/// What one cluster publishes about a service.
-#[derive(Clone, Debug)]
-struct Publisher {
-    cluster: ClusterName,
-    contents: Arc<ServiceContents>,
+    /// The clusters that export each service, in order.
+    exporters: BTreeMap<ServiceName, Vec<ClusterName>>,
 }
 
 impl Remotes {
@@ -137,21 +153,23 @@ impl Remotes {
         let changes = self.changes(&clusters);
         self.clusters = clusters;
         for RemoteChange { service, cluster, .. } in &changes {
-            let contents = self.clusters.get(cluster).and_then(|one| one.contents.services().get(service));
-            // Most services have one publisher.
-            let publishers = self.publishers.entry(service.clone()).or_insert_with(|| Vec::with_capacity(1));
-            let position = publishers.partition_point(|one| one.cluster < *cluster);
-            if publishers.get(position).is_some_and(|one| one.cluster == *cluster) {
-                publishers.remove(position);
-            }
-            if let Some(contents) = contents {
-                publishers.insert(position, Publisher { cluster: cluster.clone(), contents: Arc::clone(contents) });
-            }
-            if publishers.is_empty() {
-                self.publishers.remove(service);
-            }
+            self.update_exporters(service, cluster);
         }
         changes
+    }
+
+    fn update_exporters(&mut self, service: &ServiceName, cluster: &ClusterName) {
+        let exports = self.clusters.get(cluster).is_some_and(|one| one.contents.packed_export(service).is_some());
+        // Most services have one exporter.
+        let exporters = self.exporters.entry(service.clone()).or_insert_with(|| Vec::with_capacity(1));
+        match exporters.binary_search(cluster) {
+            Err(position) if exports => exporters.insert(position, cluster.clone()),
+            Ok(position) if !exports => drop(exporters.remove(position)),
+            _ => {}
+        }
+        if exporters.is_empty() {
+            self.exporters.remove(service);
+        }
     }
 
     /// Returns the services that depend on something that differs in `new`.
@@ -164,35 +182,43 @@ impl Remotes {
             let old = self.clusters.get(cluster);
             let new = new.get(cluster);
             let alike = old.zip(new).filter(|(old, new)| old.has_same_properties(new));
-            let change = |service: &ServiceName| RemoteChange {
-                service: service.clone(),
-                cluster: cluster.clone(),
-                is_routine: alike.is_some_and(|(old, new)| old.has_same_export(new, service)),
-            };
-            if let Some((old, new)) = alike.filter(|(old, new)| old.has_same_distance(new)) {
-                let services = new.contents.services().changes_since(old.contents.services(), is_same);
-                changes.extend(services.map(|(name, _)| change(name)));
+            let mut services = vec![];
+            if let Some((old, new)) = alike {
+                let statements = new.contents.packed().changes_since(old.contents.packed(), PackedContent::eq);
+                services.extend(statements.filter_map(|(key, _)| service_of_key(key)));
+                if !old.has_same_distance(new) {
+                    // The distance only orders the exporters of a service.
+                    let has_several = |name: &ServiceName| self.exporters.get(name).is_some_and(|all| all.len() > 1);
+                    services.extend(new.contents.exported_services().filter(has_several));
+                }
             } else {
-                changes.extend(old.into_iter().chain(new).flat_map(|one| one.contents.services().keys()).map(change));
+                services.extend(old.into_iter().chain(new).flat_map(|one| one.contents.exported_services()));
             }
+            services.sort();
+            services.dedup();
+            changes.extend(services.into_iter().map(|service| RemoteChange {
+                is_routine: alike.is_some_and(|(old, new)| old.has_same_export(new, &service)),
+                service,
+                cluster: cluster.clone(),
+            }));
         }
         changes
     }
 
-    /// Returns the exports of a service that this cluster may use.
-    pub(crate) fn accepted_exports<'a>(&'a self, name: &ServiceName, importer: Importer<'_>) -> Vec<Exported<'a>> {
-        self.exports(name).filter(|exported| exported.is_accepted(importer)).collect()
+    /// Unpacks the exports of a service.
+    pub(crate) fn published(&self, name: &ServiceName) -> Published<'_> {
+        Published(self.unpack(name).collect())
     }
 
     /// Returns true if this cluster may use any export of a service.
     pub(crate) fn is_imported(&self, name: &ServiceName, importer: Importer<'_>) -> bool {
-        self.exports(name).any(|exported| exported.is_accepted(importer))
+        self.unpack(name).any(|one| importer.accepts(one.cluster, &one.export))
     }
 
-    /// Returns all exports of a service, whomever they are for.
-    pub(crate) fn exports<'a>(&'a self, name: &ServiceName) -> impl Iterator<Item = Exported<'a>> + use<'a> {
-        self.publishers.get(name).into_iter().flatten().filter_map(move |Publisher { cluster, contents }| {
-            Some(Exported { cluster, remote: self.clusters.get(cluster)?, export: export_among(contents)?, contents })
+    fn unpack<'a>(&'a self, name: &ServiceName) -> impl Iterator<Item = Unpacked<'a>> {
+        self.exporters.get(name).into_iter().flatten().filter_map(move |cluster| {
+            let remote = self.clusters.get(cluster)?;
+            Some(Unpacked { cluster, remote, export: remote.contents.export(name)?, summaries: OnceCell::new() })
         })
     }
 
@@ -202,8 +228,8 @@ impl Remotes {
         self.clusters.iter().map(|(name, remote)| (name.clone(), region(remote))).collect()
     }
 
-    /// Returns the names of all services that any cluster publishes.
+    /// Returns the names of all services that any cluster exports.
     pub(crate) fn services(&self) -> impl Iterator<Item = &ServiceName> {
-        self.publishers.keys()
+        self.exporters.keys()
     }
 }

@@ -16,7 +16,7 @@ use crate::compile::{
     ServiceImport,
     draft::Draft,
     finding::{Finding, Kind},
-    inputs::remote::Exported,
+    inputs::remote::Published,
 };
 
 /// The kinds in the keys of the resources that [`ClusterSet`] may have.
@@ -36,21 +36,22 @@ pub(crate) struct ClusterSet {
 }
 
 impl ClusterSet {
-    /// `remote` has the exports that this cluster accepts, and `endpoints` also those without a sidecar.
+    /// `endpoints` also has those without a sidecar.
     pub(crate) fn new(
         name: &ServiceName,
         draft: Option<&Draft>,
         sources: Sources<'_>,
-        remote: &[Exported<'_>],
+        published: &Published<'_>,
         endpoints: &Endpoints,
         addresses: Addresses,
     ) -> Self {
         let mut set = Self::default();
         let local = draft.and_then(|draft| set.export(name, draft, sources, endpoints));
+        let remote = &published.accepted_exports(sources.context.importer());
         let exports = Exports { local_cluster: &sources.context.local_cluster, local: local.as_ref(), remote };
         let Some(merged) = exports.merge() else { return set };
         if let Some(draft) = draft.filter(|_| local.is_some()) {
-            for conflict in import::conflicts_of(exports, &merged, sources.remotes.exports(name).collect()) {
+            for conflict in import::conflicts_of(exports, &merged, published.exports().collect()) {
                 let kind = Kind::ExportConflict(conflict.kind);
                 set.findings.extend(draft.export_locations.iter().map(|at| at.finding(kind, conflict.message.clone())));
             }

@@ -8,6 +8,7 @@ use isthmus_mesh::{
     split::Split,
 };
 
+use super::head::ServiceHead;
 use crate::compile::{
     draft::{Draft, routed_host::RoutedHost},
     finding::Finding,
@@ -25,8 +26,7 @@ pub(crate) struct CompiledService {
     pub(crate) draft: Option<Box<Draft>>,
     pub(crate) is_imported: bool,
     pub(crate) shadow_suffix: ShadowSuffix,
-    /// The service, without its routing.
-    pub(crate) service: Service,
+    pub(crate) service: ServiceHead,
     /// The port for routes that name none, if the service has several ports only because other clusters have added some.
     pub(crate) sole_port: Option<u16>,
     /// The labels of its endpoints in all clusters, as far as subsets select by them.

@@ -15,7 +15,7 @@ use crate::{
         context::Context,
         draft::Draft,
         finding::{Finding, Kind},
-        inputs::{located::Located, rollouts},
+        inputs::{located::Located, remote::Published, rollouts},
     },
     resource::{Body, Object, near_misses},
 };
@@ -43,9 +43,10 @@ impl ServiceRollout {
         name: &ServiceName,
         draft: Option<&Draft>,
         sources: Sources<'_>,
+        published: &Published<'_>,
         findings: &mut Vec<Finding>,
     ) -> Option<Self> {
-        let Sources { context, objects, remotes, .. } = sources;
+        let Sources { context, objects, .. } = sources;
         let called = draft.filter(|draft| draft.defined).map_or(&[][..], |draft| &draft.rollouts.called);
         let observed = called.first().and_then(|object| Some(rollouts::of(object)?.observe(&object.metadata)));
         // Of two files with the same object, the last one counts.
@@ -66,7 +67,7 @@ impl ServiceRollout {
         let named = plan.iter().flatten().flat_map(|plan| plan.waves.named());
         let named = named.filter(|cluster| **cluster != context.local_cluster);
         let mut peers: BTreeMap<_, _> = named.map(|cluster| (cluster.clone(), None)).collect();
-        for exported in remotes.exports(name) {
+        for exported in published.exports() {
             if peers.contains_key(exported.cluster) || context.import_rules.accept(name.namespace(), exported.cluster) {
                 let status = exported.export.details.as_ref().and_then(|details| details.rollout.as_deref());
                 peers.insert(exported.cluster.clone(), status.map(Status::within_limits));

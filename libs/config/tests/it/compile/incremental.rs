@@ -298,3 +298,35 @@ fn a_finding_follows_the_line_of_its_object() {
         assert_eq!(Vec::from_iter(compilation.compiled.findings.iter().map(|finding| finding.line)), [first + added]);
     }
 }
+
+#[test]
+fn only_the_file_whose_warning_changes_is_listed_again() {
+    let mut cluster = Cluster::new("east", &[], &[]);
+    for name in SERVICES {
+        cluster.set_file(name, &object("ServiceExport", "bookinfo", name, ""));
+    }
+    let first = cluster.compile_next(Compilation::default());
+    assert_eq!(first.compiled.findings.len(), SERVICES.len());
+    cluster.address_indexes = first.compiled.address_indexes.clone();
+    cluster.set_file("service", &object("Service", "bookinfo", "ratings", "spec: {ports: [{port: 80}]}"));
+    let next = cluster.compile_next(first);
+    assert_eq!(Vec::from_iter(next.relisted_files()), ["ratings"]);
+    assert_eq!(next.compiled.findings, cluster.compile().findings);
+}
+
+#[test]
+fn a_new_distance_compiles_only_the_services_that_several_clusters_export() {
+    let exported = |name: &str| {
+        let service = object("Service", "bookinfo", name, "spec: {ports: [{port: 80}]}");
+        format!("{service}\n---\n{}", object("ServiceExport", "bookinfo", name, ""))
+    };
+    let mut cluster = Cluster::new("east", &[], &[]);
+    cluster.import_from(&Cluster::new("west", &[&exported("details"), &exported("ratings")], &[]));
+    cluster.import_from(&Cluster::new("north", &[&exported("ratings"), &exported("reviews")], &[]));
+    let first = cluster.compile_next(Compilation::default());
+    cluster.address_indexes = first.compiled.address_indexes.clone();
+    cluster.remote_clusters.values_mut().take(1).for_each(|north| north.rtt_us = 900_000);
+    let next = cluster.compile_next(first);
+    assert_eq!(next.compiled_services, 1);
+    assert_eq!(next.compiled, cluster.compile());
+}
