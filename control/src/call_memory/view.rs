@@ -74,6 +74,13 @@ impl RememberedCalls {
         Self { workloads, since_ms, by_service, ..Self::default() }
     }
 
+    /// Returns the services whose pods make calls, and those that an ingress calls. A service may come several times.
+    pub(crate) fn calling_or_visited(&self) -> impl Iterator<Item = &ServiceName> {
+        let calling = self.workloads.iter().filter(|one| !one.calls.is_empty()).flat_map(|one| &one.services);
+        let of_ingresses = self.workloads.iter().filter(|one| one.caller.is_ingress).flat_map(|one| &one.calls);
+        calling.chain(of_ingresses.filter_map(|call| call.destination.as_ref()))
+    }
+
     /// Returns the calls of all pods of a service, sorted, and each once with all its methods.
     pub(crate) fn of_service(&self, service: &ServiceName) -> Vec<Call> {
         let mut methods_by_call = BTreeMap::<_, BTreeSet<_>>::new();

@@ -1,24 +1,51 @@
 //! Tells the changes that can alter a finding or an answer from those that a large mesh has all the time, such as round
 //! trips and the number of pods in other clusters. The cost follows what has changed, and not what there is.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use isthmus_config::compile::ServiceFailover;
 use isthmus_mesh::{
     failover::tiers::TierList,
     model::{Endpoints, Resource},
-    statement::content_index::{ContentIndex, ServiceContents},
+    name::ServiceName,
+    statement::content_index::service_of_key,
 };
 
 use crate::{reconciler::RehearsalInputs, remote_clusters::RemoteClusters};
 
-/// Returns true if `new` has to be judged, although `old` was.
-pub(super) fn matter(old: &RehearsalInputs, new: &RehearsalInputs) -> bool {
-    !Arc::ptr_eq(&old.calls, &new.calls)
-        || old.accepted != new.accepted
-        || new.resources.changes_since(&old.resources, is_equivalent).next().is_some()
-        || new.failover.changes_since(&old.failover, has_same_order).next().is_some()
-        || !Arc::ptr_eq(&old.remote, &new.remote) && !have_same_exports(&old.remote, &new.remote)
+/// The kinds of resources that say something about one service alone. Their keys end with its name.
+const KINDS_OF_ONE_SERVICE: [&str; 9] =
+    ["service/", "endpoints/", "unmeshed/", "terminating/", "import/", "pods/", "udp/", "split/", "transit/"];
+
+/// What has to be judged again.
+pub(super) enum Changes {
+    /// These services differ, and so may everything that calls them.
+    Of(BTreeSet<ServiceName>),
+    /// Anything may differ.
+    Any,
+}
+
+/// Returns `None` if `new` need not be judged, because `old` was.
+pub(super) fn between(old: &RehearsalInputs, new: &RehearsalInputs) -> Option<Changes> {
+    let has_same_clusters = old.remote.memberships.keys().eq(new.remote.memberships.keys())
+        && old.remote.contents.keys().eq(new.remote.contents.keys());
+    if !Arc::ptr_eq(&old.calls, &new.calls) || old.accepted != new.accepted || !has_same_clusters {
+        return Some(Changes::Any);
+    }
+    let mut services = BTreeSet::new();
+    let mut has_other_pods = false;
+    for (key, _) in new.resources.changes_since(&old.resources, is_equivalent) {
+        let service = KINDS_OF_ONE_SERVICE.iter().find_map(|kind| key.strip_prefix(kind)?.parse::<ServiceName>().ok());
+        match service {
+            Some(service) => drop(services.insert(service)),
+            // A pod counts for a service as one of its endpoints, and these have resources of their own.
+            None if key.starts_with("workload/") => has_other_pods = true,
+            None => return Some(Changes::Any),
+        }
+    }
+    services.extend(new.failover.changes_since(&old.failover, has_same_order).map(|(service, _)| service.clone()));
+    services.extend(with_other_exporters(&old.remote, &new.remote));
+    (has_other_pods || !services.is_empty()).then_some(Changes::Of(services))
 }
 
 fn is_equivalent(old: &Arc<Resource>, new: &Arc<Resource>) -> bool {
@@ -51,12 +78,8 @@ fn order(list: &TierList) -> impl Iterator<Item = impl PartialEq> {
 }
 
 /// An export that the local cluster does not import changes none of its resources.
-fn have_same_exports(old: &RemoteClusters, new: &RemoteClusters) -> bool {
-    let has_export = |contents: &Arc<ServiceContents>| contents.keys().any(|key| key.starts_with("export/"));
-    let is_same = |old: &ContentIndex, new: &ContentIndex| {
-        new.services().changes_since(old.services(), |old, new| has_export(old) == has_export(new)).next().is_none()
-    };
-    old.memberships.keys().eq(new.memberships.keys())
-        && old.contents.keys().eq(new.contents.keys())
-        && old.contents.values().zip(new.contents.values()).all(|(old, new)| is_same(old, new))
+fn with_other_exporters<'a>(old: &'a RemoteClusters, new: &'a RemoteClusters) -> impl Iterator<Item = ServiceName> {
+    let pairs = old.contents.values().zip(new.contents.values()).filter(|(old, new)| !Arc::ptr_eq(old, new));
+    let added_or_removed = pairs.flat_map(|(old, new)| new.packed().changes_since(old.packed(), |_, _| true));
+    added_or_removed.filter(|(key, _)| key.starts_with("export/")).filter_map(|(key, _)| service_of_key(key))
 }

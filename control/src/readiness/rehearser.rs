@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    hash::RandomState,
     sync::Arc,
     time::Duration,
 };
@@ -12,14 +11,14 @@ use isthmus_dashboard::summary::Part;
 use isthmus_mesh::{failover::token_bucket::TokenBucket, name::ClusterName};
 
 use super::{
-    changes,
+    changes::{self, Changes},
     download::Download,
     judgement::Judgement,
     packed_needs::PackedNeeds,
     peer::{Announcement, Peer},
     protocol::{Request, Response},
     responder::Responder,
-    revisions::Revisions,
+    revisions::{Reviser, Revisions},
     selection::{Predecessors, Selection},
 };
 use crate::reconciler::RehearsalInputs;
@@ -43,7 +42,7 @@ pub(super) struct Rehearser {
     inputs: Option<RehearsalInputs>,
     /// `None` after a change of the inputs.
     revisions: Option<Arc<Revisions>>,
-    revision_key: RandomState,
+    reviser: Reviser,
     predecessors: Arc<Predecessors>,
     peers: BTreeMap<ClusterName, Peer>,
     requests: TokenBucket,
@@ -58,7 +57,7 @@ impl Rehearser {
         Self {
             inputs: None,
             revisions: None,
-            revision_key: RandomState::new(),
+            reviser: Reviser::new(),
             predecessors: Arc::default(),
             peers: stored.iter().map(|(cluster, needs)| (cluster.clone(), Peer::with_needs(needs.clone()))).collect(),
             requests: TokenBucket::new(Duration::ZERO, REQUEST_RATE.into()),
@@ -71,7 +70,8 @@ impl Rehearser {
 
     /// Takes the current state of the local cluster and of the others.
     pub(super) fn update(&mut self, inputs: RehearsalInputs, summaries: Summaries) {
-        if self.inputs.as_ref().is_none_or(|last| changes::matter(last, &inputs)) {
+        if let Some(changes) = self.inputs.as_ref().map_or(Some(Changes::Any), |last| changes::between(last, &inputs)) {
+            self.reviser.forget(&changes);
             self.revisions = None;
             self.has_news = true;
         }
@@ -99,7 +99,7 @@ impl Rehearser {
     pub(super) fn judge(&mut self) {
         self.has_news = false;
         let Some(inputs) = &self.inputs else { return };
-        let revisions = self.revisions.get_or_insert_with(|| Arc::new(Revisions::new(inputs, &self.revision_key)));
+        let revisions = self.revisions.get_or_insert_with(|| Arc::new(self.reviser.revisions(inputs)));
         let selection = Selection { inputs, peers: &self.peers, predecessors: &self.predecessors };
         let mut judgement = Judgement::new(selection);
         self.responder = Some(Responder {

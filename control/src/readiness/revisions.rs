@@ -12,6 +12,7 @@ use isthmus_mesh::{
 };
 use serde::Serialize;
 
+use super::changes::Changes;
 use crate::reconciler::RehearsalInputs;
 
 /// The revisions of the local cluster.
@@ -22,27 +23,56 @@ pub(super) struct Revisions {
     pub(super) services: BTreeMap<ServiceName, u64>,
 }
 
-impl Revisions {
-    pub(super) fn new(inputs: &RehearsalInputs, key: &RandomState) -> Self {
+/// Makes the revisions. It remembers a digest of each service, so that one change does not encode all services again.
+pub(super) struct Reviser {
+    key: RandomState,
+    /// What the revision of a service depends on, apart from the policies of its namespace and of the mesh.
+    digests: BTreeMap<ServiceName, u64>,
+}
+
+impl Reviser {
+    pub(super) fn new() -> Self {
+        Self { key: RandomState::new(), digests: BTreeMap::new() }
+    }
+
+    /// Forgets the digests that changes of the inputs may have outdated.
+    pub(super) fn forget(&mut self, changes: &Changes) {
+        match changes {
+            Changes::Of(services) => self.digests.retain(|service, _| !services.contains(service)),
+            Changes::Any => self.digests.clear(),
+        }
+    }
+
+    pub(super) fn revisions(&mut self, inputs: &RehearsalInputs) -> Revisions {
+        let Self { key, digests } = self;
+        // What such a service needs depends on routes and on other services too.
+        for service in inputs.calls.calling_or_visited() {
+            digests.remove(service);
+        }
         let of_mesh = key.hash_one(policies(inputs, None));
         let mut of_namespaces = BTreeMap::new();
-        let mut services = BTreeMap::new();
-        for service in inputs.exports() {
+        let revision = |service: &ServiceName| {
             let namespace = service.namespace();
-            let parts = [
-                of_mesh,
-                *of_namespaces.entry(namespace).or_insert_with(|| key.hash_one(policies(inputs, Some(namespace)))),
-                key.hash_one(json(&inputs.resource(&format!("service/{service}")))),
-                key.hash_one(json(&inputs.resource(&format!("unmeshed/{service}")))),
-                key.hash_one(endpoints(inputs, service)),
-                key.hash_one(inputs.needs(service)),
-                // A cluster that asked before its export had arrived here was refused, and must ask again.
-                key.hash_one(Vec::from_iter(inputs.exporters(service))),
-            ];
-            services.insert(service.clone(), key.hash_one(parts));
-        }
-        Self { cluster: key.hash_one(&services), services }
+            if !of_namespaces.contains_key(namespace) {
+                of_namespaces.insert(namespace.to_owned(), key.hash_one(policies(inputs, Some(namespace))));
+            }
+            let of_service = *digests.entry(service.clone()).or_insert_with(|| digest(inputs, service, key));
+            (service.clone(), key.hash_one((of_mesh, of_namespaces.get(namespace), of_service)))
+        };
+        let services: BTreeMap<_, _> = inputs.exports().map(revision).collect();
+        Revisions { cluster: key.hash_one(&services), services }
     }
+}
+
+fn digest(inputs: &RehearsalInputs, service: &ServiceName, key: &RandomState) -> u64 {
+    key.hash_one((
+        json(&inputs.resource(&format!("service/{service}"))),
+        json(&inputs.resource(&format!("unmeshed/{service}"))),
+        endpoints(inputs, service),
+        inputs.needs(service),
+        // A cluster that asked before its export had arrived here was refused, and must ask again.
+        Vec::from_iter(inputs.exporters(service)),
+    ))
 }
 
 fn policies(inputs: &RehearsalInputs, namespace: Option<&str>) -> Vec<u8> {
