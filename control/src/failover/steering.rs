@@ -32,10 +32,6 @@ use super::{DecisionInputs, callers::Caller, history::History, operations::Opera
 /// A value for each cluster of each service.
 pub type ByServiceAndCluster<T> = BTreeMap<ServiceName, BTreeMap<ClusterName, T>>;
 
-/// For each 100 services, how long the state file may lag when one with full shares comes or goes. The file has all
-/// services, and its cost a second so stays the same.
-const SAVE_DELAY: Duration = Duration::from_secs(1);
-
 /// Returns the rate of what was counted in the last [`RATE_WINDOW`]. The last second of that window is not over
 /// yet, so only the part that has passed counts.
 pub(super) fn per_second(count: u64, now: Duration) -> f64 {
@@ -65,8 +61,10 @@ pub struct TrafficSteering {
     decided_at: Duration,
     /// The services that need a decision even if nothing changes.
     unsettled: BTreeSet<ServiceName>,
-    /// When the state file is due; `None`: it is up to date.
-    save_at: Option<Duration>,
+    /// The services that the state file has. A run without their state gives all others the same, full shares.
+    disturbed: BTreeSet<ServiceName>,
+    /// True if the state file is outdated.
+    is_unsaved: bool,
 }
 
 impl TrafficSteering {
@@ -81,27 +79,35 @@ impl TrafficSteering {
             let steering = Steering::from_saved(&shares, saved_states.remove(&service).unwrap_or_default());
             (service, Box::new(ServiceSteering { steering, ..ServiceSteering::default() }))
         };
-        let unsettled = shares.keys().cloned().collect();
-        let services = shares.into_iter().map(restore).collect();
-        let (cluster_health, decided_for, decided_at, save_at) = Default::default();
-        Self { local_cluster, services, cluster_health, actions: vec![], decided_for, decided_at, unsettled, save_at }
+        let names: BTreeSet<_> = shares.keys().cloned().collect();
+        Self {
+            local_cluster,
+            services: shares.into_iter().map(restore).collect(),
+            cluster_health: vec![],
+            actions: vec![],
+            decided_for: FailoverByService::default(),
+            decided_at: Duration::ZERO,
+            unsettled: names.clone(),
+            disturbed: names,
+            is_unsaved: false,
+        }
     }
 
-    /// Returns the shares to save for the next run.
+    /// Returns the shares to save for the next run: those of the services with a reduced share, a wait or an ejection.
     #[must_use]
     pub fn shares(&self) -> ByServiceAndCluster<f64> {
-        self.used().map(|(service, state)| (service.clone(), state.steering.shares())).collect()
+        self.disturbed().map(|(service, state)| (service.clone(), state.steering.shares())).collect()
     }
 
     /// Returns the state behind the shares to save for the next run.
     #[must_use]
     pub fn saved_states(&self) -> ByServiceAndCluster<SavedState> {
-        let states = self.used().map(|(service, state)| (service.clone(), state.steering.saved_states()));
+        let states = self.disturbed().map(|(service, state)| (service.clone(), state.steering.saved_states()));
         states.filter(|(_, clusters)| !clusters.is_empty()).collect()
     }
 
-    fn used(&self) -> impl Iterator<Item = (&ServiceName, &ServiceSteering)> {
-        self.services.iter().filter(|(_, state)| !state.is_unused).map(|(service, state)| (service, &**state))
+    fn disturbed(&self) -> impl Iterator<Item = (&ServiceName, &ServiceSteering)> {
+        self.disturbed.iter().filter_map(|service| Some((service, &**self.services.get(service)?)))
     }
 
     /// Returns true if a cluster is a reserve of a service, and gets none of its requests.
@@ -260,7 +266,7 @@ impl TrafficSteering {
 
     /// Returns true if shares or the state behind them have to be saved, and takes them as saved then.
     pub fn take_unsaved(&mut self) -> bool {
-        self.save_at.take_if(|at| *at <= self.decided_at).is_some()
+        take(&mut self.is_unsaved)
     }
 
     /// Decides the shares of every service. Returns the services that are gone, and those about which it had to decide: the
@@ -300,8 +306,8 @@ impl TrafficSteering {
         let last = replace(&mut self.decided_at, now);
         for service in due {
             let Some(service_failover) = inputs.failover_by_service.get(service) else {
-                let was_normal = self.services.remove(service).is_none_or(|state| state.to_saved().is_normal());
-                self.schedule_save(was_normal);
+                self.services.remove(service);
+                self.is_unsaved |= self.disturbed.remove(service);
                 continue;
             };
             let state = self.services.entry(service.clone()).or_default();
@@ -321,8 +327,11 @@ impl TrafficSteering {
             let after = state.to_saved();
             state.is_unused = after.is_normal() && state.windows.is_empty() && !is_in(&self.local_cluster);
             state.compact();
-            if before != after {
-                self.schedule_save(before.is_normal() && after.is_normal());
+            if after.is_normal() {
+                self.is_unsaved |= self.disturbed.remove(service);
+            } else {
+                self.is_unsaved |= before != after;
+                self.disturbed.insert(service.clone());
             }
         }
     }
@@ -344,12 +353,6 @@ impl TrafficSteering {
             changed.extend(services.iter().filter(|(_, of)| is_concerned(of)).map(|(service, _)| service.clone()));
         }
         changed
-    }
-
-    fn schedule_save(&mut self, may_wait: bool) {
-        let count = if may_wait { u32::try_from(self.decided_for.len()).unwrap_or(u32::MAX) } else { 0 };
-        let at = self.decided_at + SAVE_DELAY * (count / 100);
-        self.save_at = Some(self.save_at.map_or(at, |earlier| earlier.min(at)));
     }
 }
 

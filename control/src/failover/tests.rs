@@ -141,8 +141,7 @@ fn pending_ramps_are_persisted_and_unchanged_state_is_not_rewritten() {
     let two_tiers = service_failover(&[&[("west", 1)], &[("north", 1)]], Some("p"), STRICT);
     let mut control = VirtualControl::new();
     control.run(1, &two_tiers, 0);
-    let saved = control.failover.unsaved_state().unwrap();
-    control.failover.mark_saved(saved);
+    control.failover.mark_saved(control.failover.to_saved());
     control.run(20, &two_tiers, 0);
     assert_eq!(control.failover.unsaved_state(), None);
     control.run(20, &two_tiers, 9);
@@ -290,7 +289,7 @@ fn a_claim_of_refused_requests_is_no_evidence_if_other_callers_are_served() {
 }
 
 #[test]
-fn among_many_services_only_changed_ones_are_decided_and_only_reduced_shares_are_saved_at_once() {
+fn among_many_services_only_changed_ones_are_decided_and_only_reduced_shares_are_saved() {
     let (healthy, health) = (service_failover(&[&[("west", 1)]], None, "{}"), traffic::tests::health());
     let numbered = |number| (format!("shop/s{number}").parse().unwrap(), healthy.clone());
     let mut services: FailoverByService = (0..300).map(numbered).collect();
@@ -300,7 +299,7 @@ fn among_many_services_only_changed_ones_are_decided_and_only_reduced_shares_are
         let inputs = DecisionInputs { at, failover_by_service, health: &health, proxies: &BTreeSet::new() };
         (steering.decide(&inputs, &operations, &mut history).len(), steering.take_unsaved())
     };
-    assert_eq!([1, 4, 5].map(|at| decide(at, &services)), [(300, false), (0, true), (0, false)]);
+    assert_eq!([1, 4, 5].map(|at| decide(at, &services)), [(300, false), (0, false), (0, false)]);
     services.insert(service(), healthy.clone());
     assert_eq!(decide(6, &services), (1, false));
     let mut failed = healthy.clone();
@@ -312,7 +311,7 @@ fn among_many_services_only_changed_ones_are_decided_and_only_reduced_shares_are
 }
 
 #[test]
-fn the_failure_of_a_cluster_concerns_only_its_services_and_unused_ones_are_not_saved() {
+fn the_failure_of_a_cluster_concerns_only_its_services_and_only_these_are_saved() {
     let only_in =
         |cluster: &str| (format!("shop/{cluster}").parse().unwrap(), service_failover(&[&[(cluster, 1)]], None, "{}"));
     let services: FailoverByService = ["east", "west", "north"].map(only_in).into();
@@ -325,7 +324,7 @@ fn the_failure_of_a_cluster_concerns_only_its_services_and_unused_ones_are_not_s
         steering.decide_changed(&inputs, &operations, &mut history).len()
     });
     assert_eq!(decided, [3, 0, 1]);
-    assert_eq!(Vec::from_iter(steering.shares().keys().map(ServiceName::name)), ["east", "west"]);
+    assert_eq!(Vec::from_iter(steering.shares().keys().map(ServiceName::name)), ["west"]);
 }
 
 #[test]

@@ -56,8 +56,7 @@ pub(super) struct ServiceSteering {
     pub(super) policy_snapshot: Option<PolicySnapshot>,
     /// True if the last decision stays the same without requests.
     pub(super) was_settled: bool,
-    /// True if only other clusters have it, all with their full share, and nobody has called it. The state file leaves it
-    /// out.
+    /// True if only other clusters have it, all with their full share, and nobody has called it.
     pub(super) is_unused: bool,
 }
 
