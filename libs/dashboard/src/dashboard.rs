@@ -145,10 +145,14 @@ impl Dashboard {
     /// Notes what is new in the catalog of a cluster. The last catalog had `count` entries, and all but the `replaced`
     /// entries are still there.
     fn follow_catalog(&mut self, cluster: &ClusterName, replaced: &[Entry], count: usize) {
-        let Some(Received { summary, at_ms, disturbed, .. }) = self.state.received.get_mut(cluster) else { return };
+        let Some(Received { summary, at_ms, disturbed, bounded, .. }) = self.state.received.get_mut(cluster) else {
+            return;
+        };
         let entries = &summary.catalog.entries;
         let abnormal = entries.iter().enumerate().filter(|(_, entry)| entry.state() != RouteState::Normal);
         *disturbed = abnormal.map(|(position, _)| position).collect();
+        let has_bound = |(_, entry): &(usize, &Entry)| !entry.objectives.is_empty() || entry.capacity.is_some();
+        *bounded = entries.iter().enumerate().filter(has_bound).map(|(position, _)| position).collect();
         let old: BTreeMap<&str, &Entry> = replaced.iter().map(|entry| (entry.service.as_str(), entry)).collect();
         let keeps_ports = |new: &&Entry| old.get(new.service.as_str()).is_some_and(|old| old.ports == new.ports);
         self.news.exports |= entries.len() != count || entries.iter().filter(keeps_ports).count() != replaced.len();
@@ -168,7 +172,7 @@ impl Dashboard {
         self.set_membership(membership);
         let (records, has_started) = (self.update_rates(), now_ms.abs_diff(self.state.started_ms) >= STARTUP_MS);
         if !records.is_empty() {
-            let entries = self.state.received.values().flat_map(|received| &received.summary.catalog.entries);
+            let entries = self.state.received.values().flat_map(Received::bounded_entries);
             self.state.budgets.record(entries, has_started, &self.state.rates, now_ms);
             self.declines.record(&self.state);
             self.state.declines = self.declines.findings().cloned().collect();

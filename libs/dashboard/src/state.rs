@@ -84,6 +84,15 @@ pub(crate) struct Received {
     pub(crate) reader: CatalogReader,
     /// The positions of the entries in the catalog whose routes are not normal.
     pub(crate) disturbed: Vec<usize>,
+    /// The same of the entries with an objective or a capacity, which each step compares with the requests.
+    pub(crate) bounded: Vec<usize>,
+}
+
+impl Received {
+    /// Returns the entries with an objective or a capacity.
+    pub(crate) fn bounded_entries(&self) -> impl Iterator<Item = &Entry> {
+        self.bounded.iter().filter_map(|position| self.summary.catalog.entries.get(*position))
+    }
 }
 
 #[derive(Debug)]

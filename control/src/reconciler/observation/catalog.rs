@@ -21,7 +21,7 @@ use crate::{
     reconciler::{Reconciler, compiler::Compiled},
 };
 
-/// The next catalog waits a millisecond for each place in the last one, up to this time.
+/// The next catalog waits a millisecond for each place in the last one and for each local service, up to this time.
 const MAX_PAUSE_MS: u64 = 5000;
 /// Reasons that count down are renewed after this time.
 const REFRESH_MS: u64 = 15_000;
@@ -95,11 +95,13 @@ impl Reconciler {
         }
         self.observed.catalog.follow(&self.compiled.failover_by_service, &self.settings.cluster);
         let catalog = self.catalog();
+        let places: usize = catalog.entries.iter().map(|entry| entry.places.len()).sum();
+        let size = places + self.observed.catalog.defined.len();
         self.observed.catalog = LastCatalog {
             compiled,
             snapshot_version,
             built_at,
-            pause_ms: MAX_PAUSE_MS.min(catalog.entries.iter().map(|entry| entry.places.len() as u64).sum()),
+            pause_ms: MAX_PAUSE_MS.min(size as u64),
             has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
             waiting: self.health.waiting().cloned().collect(),
             has_new_calls: false,

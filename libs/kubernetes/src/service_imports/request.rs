@@ -94,6 +94,12 @@ where
     }
 }
 
+/// A list of thousands of objects takes seconds, and the pause after it is this many times as long. So what the lists cost
+/// control and the API server in an hour does not grow with the number of imports.
+const PAUSE_FACTOR: u32 = 200;
+/// The longest pause, and so the longest time for which an object stays as somebody else has changed it.
+const MAX_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
+
 /// Returns a result of `list` at once, and then at each resync. A failure is logged, and the list is repeated.
 pub(super) fn resync<T, F>(list: impl Fn() -> F) -> impl Stream<Item = T>
 where
@@ -103,12 +109,14 @@ where
     stream::unfold((list, schedule, Duration::ZERO), |(list, mut schedule, mut delay)| async move {
         loop {
             tokio::time::sleep(delay).await;
+            let began = Instant::now();
             let listed = list().await;
             let result = listed.as_ref().map(|_| ()).map_err(Failure::to_string);
             delay = schedule.delay_after(result, |reason| {
                 tracing::warn!(reason, "the objects of imports could not be listed; retrying");
             });
             if let Ok(listed) = listed {
+                delay = delay.max((began.elapsed() * PAUSE_FACTOR).min(MAX_RESYNC_INTERVAL));
                 return Some((listed, (list, schedule, delay)));
             }
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use isthmus_mesh::readiness::Finding;
 
-use crate::state::State;
+use crate::state::{Received, State};
 
 /// Returns the services that a finding is about.
 pub(super) fn services(finding: &Finding) -> impl Iterator<Item = String> {
@@ -46,7 +46,8 @@ pub(super) fn possibly_overloaded(state: &State, limits: &[&Finding]) -> BTreeSe
         finding.condition.above_per_minute.is_some_and(|limit| exceeds(&limited.to_string(), limit as f64 / 60.0))
     };
     let mut suspects: BTreeSet<_> = limits.iter().copied().filter(is_low).flat_map(services).collect();
-    for entry in state.routes().map(|route| route.entry) {
+    let reporting = state.reporting().filter_map(|(name, _)| state.received.get(name));
+    for entry in reporting.flat_map(Received::bounded_entries) {
         if entry
             .capacity
             .is_some_and(|capacity| !suspects.contains(&entry.service) && exceeds(&entry.service, capacity))
