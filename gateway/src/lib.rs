@@ -59,6 +59,7 @@ pub mod metrics;
 pub mod open_stream;
 pub mod outbound;
 pub mod path;
+mod path_metrics;
 pub mod path_updates;
 pub mod peering;
 pub mod pipe;

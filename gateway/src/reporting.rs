@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -19,7 +19,8 @@ use crate::{
     context::Context,
     handover,
     metrics::gauge_value,
-    path::{State, TunnelHealth},
+    path::TunnelHealth,
+    path_metrics::PathMetrics,
     probes::Pace,
     transfers::take_overhead,
     transport::Transport,
@@ -70,22 +71,25 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
     let mut last_seen = ConnectivityMap::default();
     let mut reported_bytes = BTreeMap::new();
     let mut transports = BTreeMap::new();
+    let mut path_metrics = PathMetrics::default();
     let mut overhead_reported_at = Instant::now();
     loop {
-        tokio::select! {
+        let paths = tokio::select! {
             _ = interval.tick() => {
                 let paths = path_details(&context, Instant::now());
                 log_transports(&paths, &mut transports);
-                update_path_metrics(&context, &paths);
+                path_metrics.update(&context.metrics, &paths);
                 update_stream_metrics(&context);
                 context.budget.next_period();
                 context.headroom.sample(context.workers.busy_time(), context.limits.streams_in_use(), Instant::now());
+                paths
             }
             Ok(()) = connectivity.changed() => {
                 let before = std::mem::replace(&mut last_seen, connectivity.borrow_and_update().clone());
                 if !is_urgent(&before, &last_seen) {
                     continue;
                 }
+                path_details(&context, Instant::now())
             }
             Some(heartbeat) = receive_after(next_batch, &mut heartbeats) => {
                 next_batch = Instant::now() + HEARTBEAT_BATCH_INTERVAL;
@@ -96,7 +100,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
                 send(Report { heartbeats: batch, ..Report::default() });
                 continue;
             }
-        }
+        };
         let mut transfers = context.transfers.take(&context.metrics);
         if overhead_reported_at.elapsed() >= OVERHEAD_INTERVAL {
             overhead_reported_at = Instant::now();
@@ -104,7 +108,7 @@ pub async fn report(context: Context, mut heartbeats: mpsc::Receiver<Bytes>, sen
             expire_series(&context);
         }
         send(Report {
-            paths: path_reports(&context, &mut reported_bytes, Instant::now()),
+            paths: path_reports(&context, paths, &mut reported_bytes),
             transfers,
             refused: context.refusals.take(),
             certificate_expires_ms: to_unix_ms(context.identity.leaf().not_after),
@@ -153,14 +157,18 @@ fn path_details(context: &Context, now: Instant) -> BTreeMap<ClusterName, PathDe
     paths
 }
 
-fn path_reports(context: &Context, reported_bytes: &mut BTreeMap<ClusterName, u64>, now: Instant) -> Vec<PathReport> {
+fn path_reports(
+    context: &Context,
+    paths: BTreeMap<ClusterName, PathDetails>,
+    reported_bytes: &mut BTreeMap<ClusterName, u64>,
+) -> Vec<PathReport> {
     let mut newly_sent = |cluster: &ClusterName| {
         let sent = |direction| context.metrics.bytes.with_label_values(&[direction, cluster.as_str(), "sent"]).get();
         let total = sent("in").saturating_add(sent("out"));
         total.saturating_sub(reported_bytes.insert(cluster.clone(), total).unwrap_or_default())
     };
-    let details = path_details(context, now).into_iter();
-    details
+    paths
+        .into_iter()
         .map(|(cluster, detail)| PathReport {
             cluster: cluster.to_string(),
             state: detail.status.state.as_str().to_owned(),
@@ -186,36 +194,6 @@ fn log_transports(paths: &BTreeMap<ClusterName, PathDetails>, logged: &mut BTree
         if logged.insert(cluster.clone(), path.transport).unwrap_or_default() != path.transport {
             let transport = path.transport.as_str();
             tracing::info!(%cluster, transport, reason = path.transport_reason, "new streams use another transport");
-        }
-    }
-}
-
-fn update_path_metrics(context: &Context, paths: &BTreeMap<ClusterName, PathDetails>) {
-    let metrics = &context.metrics;
-    metrics.tunnels.reset();
-    metrics.path_state.reset();
-    metrics.path_rtt.reset();
-    metrics.path_loss.reset();
-    metrics.transport_since.reset();
-    metrics.path_findings.reset();
-    for (cluster, detail) in paths {
-        let cluster = cluster.as_str();
-        metrics.tunnels.with_label_values(&[cluster]).set(i64::from(detail.tunnels));
-        if detail.tunnels > 0 {
-            metrics.path_rtt.with_label_values(&[cluster]).set(detail.status.rtt_us as f64 / 1e6);
-            metrics.path_loss.with_label_values(&[cluster]).set(f64::from(detail.loss_ppm) / 1e6);
-        }
-        for state in [State::Up, State::Draining, State::Suspect, State::Lost] {
-            metrics
-                .path_state
-                .with_label_values(&[cluster, state.as_str()])
-                .set(i64::from(state == detail.status.state));
-        }
-        let since = to_unix_ms(SystemTime::now()).saturating_sub(millis(detail.transport_age)) / 1000;
-        let labels = [cluster, detail.transport.as_str(), detail.transport_cause];
-        metrics.transport_since.with_label_values(&labels).set(gauge_value(since));
-        for finding in &detail.findings {
-            metrics.path_findings.with_label_values(&[cluster, &finding.kind]).set(1);
         }
     }
 }

@@ -180,7 +180,10 @@ impl Tunnels {
 
     /// Sends the heartbeat of the local cluster to each remote one, at the next update at which it has a tunnel.
     pub fn send_heartbeat(&self, statement: &Bytes) {
-        self.0.clusters.lock().values_mut().for_each(|peer| peer.heartbeat = Some(statement.clone()));
+        let now = Instant::now();
+        for (position, peer) in self.0.clusters.lock().values_mut().enumerate() {
+            peer.queue_heartbeat(statement, position, now);
+        }
     }
 
     /// Requests an update of the paths, after something changed on a tunnel.

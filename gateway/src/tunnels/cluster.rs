@@ -32,6 +32,9 @@ const LAST_ANSWERS: Duration = Duration::from_millis(500);
 const QUIET_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// An unused cluster gets every second heartbeat. Its member gets all of them, and it misses them only after 4 s.
 const UNUSED_HEARTBEAT_GAP: Duration = Duration::from_millis(1_500);
+/// When the unused clusters get a heartbeat and its probe, in turn. In one burst to a hundred clusters, each probe would wait
+/// 10 ms for the others. That would pass for distance, and keep changing the order of failover.
+const UNUSED_HEARTBEAT_DELAYS_MS: [u64; 4] = [0, 240, 490, 740];
 
 #[derive(Debug)]
 pub(super) struct ClusterTunnels {
@@ -55,7 +58,9 @@ pub(super) struct ClusterTunnels {
     /// The measurement that showed QUIC to be throttled.
     pub(super) throttled: Option<Rates>,
     /// The heartbeat of the local cluster, until a tunnel has taken it.
-    pub(super) heartbeat: Option<Bytes>,
+    heartbeat: Option<Bytes>,
+    /// An unused cluster does not get it before this time.
+    heartbeat_due_at: Instant,
     /// True if the mesh is so large that the cluster gets only the tunnels that its streams can use.
     pub(super) follows_demand: bool,
     /// The zones with endpoints to which a load balancer has not led by itself.
@@ -82,6 +87,7 @@ impl ClusterTunnels {
             history: History::default(),
             throttled: None,
             heartbeat: None,
+            heartbeat_due_at: now,
             follows_demand: false,
             sought_zones: BTreeSet::new(),
             demand: Demand::default(),
@@ -206,7 +212,7 @@ impl ClusterTunnels {
 
     /// Returns false if an update would find nothing new. This costs far less than the update.
     pub(super) fn needs_update(&self, now: Instant) -> bool {
-        self.heartbeat.is_some()
+        self.due_heartbeat(now).is_some()
             || self.quiet_until.is_none_or(|until| now >= until)
             || self.tunnels.iter().any(Monitor::has_news)
     }
@@ -278,9 +284,22 @@ impl ClusterTunnels {
         }
     }
 
+    /// Keeps a heartbeat for the next update. `position` is that of the cluster among all.
+    pub(super) fn queue_heartbeat(&mut self, statement: &Bytes, position: usize, now: Instant) {
+        // One that replaces a waiting heartbeat takes its turn, or a late update could put both off for ever.
+        if self.heartbeat.replace(statement.clone()).is_none() {
+            let delay_ms = UNUSED_HEARTBEAT_DELAYS_MS.get(position % UNUSED_HEARTBEAT_DELAYS_MS.len());
+            self.heartbeat_due_at = now + Duration::from_millis(delay_ms.copied().unwrap_or_default());
+        }
+    }
+
+    fn due_heartbeat(&self, now: Instant) -> Option<&Bytes> {
+        self.heartbeat.as_ref().filter(|_| !self.is_unused() || now >= self.heartbeat_due_at)
+    }
+
     /// Sends the heartbeat on one tunnel. With its probe it is what finds the failure of an idle link.
     fn send_heartbeat(&mut self, now: Instant) {
-        let Some(heartbeat) = &self.heartbeat else { return };
+        let Some(heartbeat) = self.due_heartbeat(now) else { return };
         let answering = self.carriers().filter(|monitor| monitor.health != TunnelHealth::Suspect);
         let Some(monitor) = answering.min_by_key(|monitor| monitor.health) else { return };
         let is_early = self.heartbeat_sent_at.is_some_and(|at| now < at + UNUSED_HEARTBEAT_GAP);
@@ -313,5 +332,35 @@ impl ClusterTunnels {
     /// Returns the state of the path, if it says something about the cluster.
     pub(super) fn state(&self) -> Option<State> {
         self.path.as_ref().filter(|path| path.is_determined()).map(Path::state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unused_clusters_get_a_heartbeat_in_turn_and_the_others_at_once() {
+        let now = Instant::now();
+        let due_after = |follows_demand: bool, millis: u64| {
+            let is_due = |position: &usize| {
+                let mut peer = ClusterTunnels { follows_demand, ..ClusterTunnels::new(now) };
+                peer.queue_heartbeat(&Bytes::new(), *position, now);
+                peer.due_heartbeat(now + Duration::from_millis(millis)).is_some()
+            };
+            (0..100).filter(is_due).count()
+        };
+        assert_eq!([0, 250, 500, 750].map(|millis| due_after(true, millis)), [25, 50, 75, 100]);
+        assert_eq!(due_after(false, 0), 100);
+    }
+
+    #[test]
+    fn a_newer_heartbeat_does_not_put_off_the_turn_of_a_cluster() {
+        let now = Instant::now();
+        let later = now + Duration::from_secs(1);
+        let mut peer = ClusterTunnels { follows_demand: true, ..ClusterTunnels::new(now) };
+        peer.queue_heartbeat(&Bytes::from("first"), 3, now);
+        peer.queue_heartbeat(&Bytes::from("second"), 3, later);
+        assert_eq!(peer.due_heartbeat(later), Some(&Bytes::from("second")));
     }
 }
