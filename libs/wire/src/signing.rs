@@ -138,6 +138,12 @@ impl FederationKey {
 /// # Errors
 /// Returns [`InvalidSignature`] if the signature does not match.
 pub fn verify_statement(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidSignature> {
+    // aws-lc needs half the time, and ZIP 215 accepts every signature that aws-lc accepts.
+    if key.len() == PUBLIC_KEY_LENGTH
+        && UnparsedPublicKey::new(&ED25519, key).verify(&statement_bytes(statement), &statement.signature).is_ok()
+    {
+        return Ok(());
+    }
     let verified = batch_item(statement, key).and_then(|item| item.verify_single().ok());
     verified.ok_or_else(|| InvalidSignature { what: statement.key.clone(), cluster: statement.cluster.clone() })
 }
