@@ -21,7 +21,7 @@
 //! | [`membership`] | join tokens, and the refusals of federation members |
 //! | [`grpc`], [`http1`], [`host_header`] | servers and clients with limits; the guard against DNS rebinding |
 //! | [`lookup`] | the addresses of other components, also with slow DNS |
-//! | [`users`], [`socket_owner`] | users of the machine; who owns the other end of a connection |
+//! | [`users`], [`socket_owner`], [`netlink`] | users of the machine; who owns the other end of a connection; messages to the kernel |
 //! | [`listen`], [`slots`], [`backoff`], [`wall_clock`] | sockets; limits on unauthenticated connections; delays between attempts; waiting for a time of day |
 //!
 //! The commands for Kubernetes use this crate on macOS and Windows too. There it lacks the modules that only roles need.
@@ -53,6 +53,8 @@ pub mod logs;
 pub mod lookup;
 pub mod membership;
 pub mod metrics;
+#[cfg(target_os = "linux")]
+pub mod netlink;
 #[cfg(target_os = "linux")]
 pub mod open_files;
 #[cfg(target_os = "linux")]

@@ -4,36 +4,28 @@
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    os::fd::OwnedFd,
 };
 
-use rustix::{
-    io::Errno,
-    net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, sendto, socket_with},
-};
+use rustix::{io::Errno, net::netlink::SOCK_DIAG};
+
+use crate::netlink::{Attributes, Message, Socket};
 
 /// `SOCK_DIAG_BY_FAMILY`.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
-/// `NLMSG_ERROR`.
-const NLMSG_ERROR: u16 = 2;
-/// `NLM_F_REQUEST`.
-const REQUEST: u16 = 1;
 /// `IPPROTO_TCP`.
 const TCP: u8 = 6;
-/// The length of an `nlmsghdr` and of an `inet_diag_req_v2`.
-const LENGTHS: (usize, usize) = (16, 56);
 /// `TCP_FIN_WAIT1`.
 const FIN_WAIT1: u8 = 4;
 /// `TCP_LISTEN`.
 const LISTENING: u8 = 10;
-/// The positions of `idiag_state`, `idiag_uid` and `idiag_inode` in a response: `nlmsghdr`, then `inet_diag_msg`.
-const STATE: usize = 16 + 1;
-const USER: usize = 16 + 64;
-const INODE: usize = 16 + 68;
+/// The positions of `idiag_state`, `idiag_uid` and `idiag_inode` in an `inet_diag_msg`.
+const STATE: usize = 1;
+const USER: usize = 64;
+const INODE: usize = 68;
 
 /// Asks the kernel. It keeps a socket for that, so a question takes two system calls.
 #[derive(Debug, Default)]
-pub struct SocketOwners(Option<OwnedFd>);
+pub struct SocketOwners(Option<Socket>);
 
 impl SocketOwners {
     /// Returns the user that owns the socket with the local address `from` that is connected to `to`. `None` if there is
@@ -72,17 +64,15 @@ impl SocketOwners {
     fn ask(&mut self, from: SocketAddr, to: SocketAddr) -> Result<Option<Owner>, Errno> {
         let socket = match self.0.take() {
             Some(socket) => socket,
-            None => {
-                let protocol = Some(netlink::SOCK_DIAG);
-                socket_with(AddressFamily::NETLINK, SocketType::DGRAM, SocketFlags::CLOEXEC, protocol)?
-            }
+            None => Socket::open(Some(SOCK_DIAG))?,
         };
-        sendto(&socket, &request(from, to), SendFlags::empty(), &netlink::SocketAddrNetlink::new(0, 0))?;
-        // The kernel has answered when the request is sent.
-        let mut response = [0; 1024];
-        let (_, length) = recv(&socket, &mut response[..], RecvFlags::DONTWAIT)?;
+        let response = match socket.request(request(from, to)) {
+            Err(Errno::NOENT) => None,
+            // After any other error the socket is closed, so that a late response cannot answer the next question.
+            response => Some(response?),
+        };
         self.0 = Some(socket);
-        parse_response(response.get(..length).unwrap_or_default())
+        response.map(|response| parse_response(&response).ok_or(Errno::BADMSG)).transpose()
     }
 }
 
@@ -98,45 +88,31 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Returns the request for one socket: `nlmsghdr`, `inet_diag_req_v2` for TCP in all states, without a cookie.
-fn request(from: SocketAddr, to: SocketAddr) -> Vec<u8> {
-    let length = u32::try_from(LENGTHS.0 + LENGTHS.1).unwrap_or_default();
-    let mut message = length.to_ne_bytes().to_vec();
-    message.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
-    message.extend(REQUEST.to_ne_bytes());
-    message.extend([0; 8]);
-    message.extend([if from.is_ipv4() { 2 } else { 10 }, TCP, 0, 0]);
-    message.extend(u32::MAX.to_ne_bytes());
-    message.extend(from.port().to_be_bytes());
-    message.extend(to.port().to_be_bytes());
+/// Returns the request for one socket: `inet_diag_req_v2` for TCP in all states, without a cookie.
+fn request(from: SocketAddr, to: SocketAddr) -> Message {
+    let mut head = vec![if from.is_ipv4() { 2 } else { 10 }, TCP, 0, 0];
+    head.extend(u32::MAX.to_ne_bytes());
+    head.extend(from.port().to_be_bytes());
+    head.extend(to.port().to_be_bytes());
     for address in [from, to] {
         let mut octets = [0; 16];
         match address.ip() {
             IpAddr::V4(ip) => octets[..4].copy_from_slice(&ip.octets()),
             IpAddr::V6(ip) => octets = ip.octets(),
         }
-        message.extend(octets);
+        head.extend(octets);
     }
-    message.extend([0; 4]);
-    message.extend([0xFF; 8]);
-    message
+    head.extend([0; 4]);
+    head.extend([0xFF; 8]);
+    Message::new(SOCK_DIAG_BY_FAMILY, 0, &head, Attributes::new())
 }
 
-fn parse_response(response: &[u8]) -> Result<Option<Owner>, Errno> {
-    let number = |at: usize| {
-        let bytes = response.get(at..at + 4)?.try_into().ok()?;
-        Some(u32::from_ne_bytes(bytes))
-    };
-    let kind = response.get(4..6).and_then(|bytes| bytes.try_into().ok()).map(u16::from_ne_bytes);
-    if kind == Some(NLMSG_ERROR) {
-        let code = number(LENGTHS.0).ok_or(Errno::BADMSG)?.cast_signed();
-        let error = Errno::from_raw_os_error(code.saturating_neg());
-        return if error == Errno::NOENT { Ok(None) } else { Err(error) };
-    }
-    let (user, inode) = number(USER).zip(number(INODE)).ok_or(Errno::BADMSG)?;
+fn parse_response(response: &[u8]) -> Option<Owner> {
+    let number = |at: usize| response.get(at..)?.first_chunk().copied().map(u32::from_ne_bytes);
+    let state = *response.get(STATE)?;
     // Without such a connection, the kernel answers with a listener on that port. Its owner has not connected.
-    let inode = if response.get(STATE) == Some(&LISTENING) { 0 } else { inode.into() };
-    Ok(Some(Owner { user, inode, is_closing: response.get(STATE) == Some(&FIN_WAIT1) }))
+    let inode = if state == LISTENING { 0 } else { number(INODE)?.into() };
+    Some(Owner { user: number(USER)?, inode, is_closing: state == FIN_WAIT1 })
 }
 
 /// Finds a socket in the text of `/proc/net/tcp` or `tcp6`.

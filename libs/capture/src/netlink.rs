@@ -6,11 +6,9 @@
 
 use std::net::Ipv6Addr;
 
+use isthmus_base::netlink::{Attributes, Message, NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, Socket};
 use isthmus_mesh::interception::{APPLICATION_SOURCE_V6, InterceptionMode, SIDECAR_ID};
-use rustix::{
-    io::Errno,
-    net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, sendto, socket_with},
-};
+use rustix::io::Errno;
 
 use crate::error::Error;
 
@@ -22,8 +20,6 @@ const ROUTE_TABLE: u32 = 133;
 const RTM_NEWADDR: u16 = 20;
 const RTM_NEWROUTE: u16 = 24;
 const RTM_NEWRULE: u16 = 32;
-/// `NLM_F_REQUEST`, `NLM_F_ACK`, `NLM_F_EXCL` and `NLM_F_CREATE`.
-const REQUEST_FLAGS: u16 = 0x1 | 0x4 | 0x200 | 0x400;
 /// `RT_SCOPE_HOST`.
 const RT_SCOPE_HOST: u8 = 254;
 /// The index of `lo` in every network namespace.
@@ -41,7 +37,7 @@ pub(crate) fn prepare(mode: InterceptionMode) -> Result<(), Error> {
 
 /// Adds the address, and the routes for responses that have this mark.
 pub(crate) fn prepare_with_mark(mark: Option<u32>) -> Result<(), Error> {
-    let add = |what, message: Vec<u8>| send_request(&message).map_err(|cause| Error::Netlink { what, cause });
+    let add = |what, message| send_request(message).map_err(|cause| Error::Netlink { what, cause });
     let has_ipv6 = std::fs::read_to_string(IPV6_ADDRESSES).is_ok_and(|addresses| has_global_ipv6(&addresses));
     if has_ipv6 {
         add("the address ::6 to lo, which the sidecar needs for IPv6", add_address_message(APPLICATION_SOURCE_V6))?;
@@ -67,65 +63,38 @@ fn has_global_ipv6(addresses: &str) -> bool {
 
 /// Returns the request that adds an address to `lo`: `ifaddrmsg`, `IFA_LOCAL`, `IFA_CACHEINFO`. Its valid lifetime is
 /// unlimited and its preferred lifetime 0, so only programs that bind to it explicitly use it as source address.
-fn add_address_message(address: Ipv6Addr) -> Vec<u8> {
+fn add_address_message(address: Ipv6Addr) -> Message {
     let head = [&[AF_INET6, 128, 0, RT_SCOPE_HOST], LOOPBACK_INDEX.to_ne_bytes().as_slice()].concat();
     let lifetime = [0, u32::MAX, 0, 0].map(u32::to_ne_bytes).concat();
-    encode_message(RTM_NEWADDR, &head, &[(2, &address.octets()), (6, &lifetime)])
+    creation(RTM_NEWADDR, &head, Attributes::new().bytes(2, &address.octets()).bytes(6, &lifetime))
 }
 
 /// Returns the request for a route that makes every address local: `rtmsg` of type `RTN_LOCAL`, `RTA_OIF`, `RTA_TABLE`.
-fn add_local_route_message(family: u8) -> Vec<u8> {
+fn add_local_route_message(family: u8) -> Message {
     let head = [family, 0, 0, 0, 0, 4, RT_SCOPE_HOST, 2, 0, 0, 0, 0];
-    encode_message(RTM_NEWROUTE, &head, &[(4, &LOOPBACK_INDEX.to_ne_bytes()), (15, &ROUTE_TABLE.to_ne_bytes())])
+    let attributes = Attributes::new().bytes(4, &LOOPBACK_INDEX.to_ne_bytes()).bytes(15, &ROUTE_TABLE.to_ne_bytes());
+    creation(RTM_NEWROUTE, &head, attributes)
 }
 
 /// Returns the request for the rule that applies this route to marked packets: `fib_rule_hdr` with `FR_ACT_TO_TBL`,
 /// `FRA_PRIORITY`, `FRA_FWMARK`, `FRA_TABLE`. With a fixed priority, the kernel recognizes an existing rule.
-fn add_mark_rule_message(family: u8, mark: u32) -> Vec<u8> {
+fn add_mark_rule_message(family: u8, mark: u32) -> Message {
     let head = [family, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
     let mark = mark.to_ne_bytes();
     let table = ROUTE_TABLE.to_ne_bytes();
-    encode_message(RTM_NEWRULE, &head, &[(6, &mark), (10, &mark), (15, &table)])
+    creation(RTM_NEWRULE, &head, Attributes::new().bytes(6, &mark).bytes(10, &mark).bytes(15, &table))
 }
 
-/// Encodes a netlink message. The lengths of all attributes must be multiples of 4, because it adds no padding.
-fn encode_message(kind: u16, head: &[u8], attributes: &[(u16, &[u8])]) -> Vec<u8> {
-    let mut body = head.to_vec();
-    for (kind, value) in attributes {
-        body.extend(u16::try_from(value.len() + 4).unwrap_or(u16::MAX).to_ne_bytes());
-        body.extend(kind.to_ne_bytes());
-        body.extend_from_slice(value);
-    }
-    let length = u32::try_from(body.len() + 16).unwrap_or(u32::MAX);
-    let mut message = length.to_ne_bytes().to_vec();
-    message.extend(kind.to_ne_bytes());
-    message.extend(REQUEST_FLAGS.to_ne_bytes());
-    // Sequence number 1 and port 0: the socket is used for one request only.
-    message.extend([1, 0, 0, 0, 0, 0, 0, 0]);
-    message.extend(body);
-    message
+fn creation(kind: u16, head: &[u8], attributes: Attributes) -> Message {
+    Message::new(kind, NLM_F_ACK | NLM_F_EXCL | NLM_F_CREATE, head, attributes).with_sequence(1)
 }
 
 /// Sends a request to the kernel. It succeeds too if the address, route or rule exists already.
-fn send_request(message: &[u8]) -> Result<(), Errno> {
-    // Protocol 0 is NETLINK_ROUTE.
-    let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
-    sendto(&socket, message, SendFlags::empty(), &netlink::SocketAddrNetlink::new(0, 0))?;
-    let mut response = [0; 1024];
-    let (_, length) = recv(&socket, &mut response[..], RecvFlags::empty())?;
-    match error_code(response.get(..length).unwrap_or_default()).ok_or(Errno::BADMSG)? {
-        0 => Ok(()),
-        code => match Errno::from_raw_os_error(code.saturating_neg()) {
-            Errno::EXIST => Ok(()),
-            error => Err(error),
-        },
+fn send_request(message: Message) -> Result<(), Errno> {
+    match Socket::open(None)?.request(message) {
+        Ok(_) | Err(Errno::EXIST) => Ok(()),
+        Err(error) => Err(error),
     }
-}
-
-/// Returns the error code in an `nlmsgerr`: 0, or a negative errno.
-pub(crate) fn error_code(response: &[u8]) -> Option<i32> {
-    let code = response.get(16..20)?.try_into().ok()?;
-    Some(i32::from_ne_bytes(code))
 }
 
 #[cfg(test)]
@@ -138,20 +107,5 @@ mod tests {
                    80 00 80       lo\nfe8000000000000000504dfffe000001 02 40 20 80     eth0\n";
         assert!(!has_global_ipv6(local_only));
         assert!(has_global_ipv6(&format!("{local_only}fd000000000000000000000000000002 02 40 00 80     eth0\n")));
-    }
-
-    #[test]
-    fn messages_have_their_length_and_responses_an_error_code() {
-        for message in [
-            add_address_message(APPLICATION_SOURCE_V6),
-            add_local_route_message(AF_INET),
-            add_mark_rule_message(AF_INET6, SIDECAR_ID),
-        ] {
-            let length = u32::from_ne_bytes(message[..4].try_into().unwrap());
-            assert_eq!(usize::try_from(length), Ok(message.len()));
-            assert_eq!(message.len() % 4, 0);
-        }
-        let error = [[0; 16].as_slice(), &(-17i32).to_ne_bytes(), &[0; 16]].concat();
-        assert_eq!((error_code(&error), error_code(&error[..18])), (Some(-17), None));
     }
 }

@@ -9,7 +9,6 @@
 //! before 1.1.2 crash on the notes that later versions attach to a set. So an old nft in the image would crash on the
 //! node's sets, and a new one would crash the nft of kube-proxy. These sets have no notes, and every version reads them.
 
-mod attributes;
 mod rule;
 mod transaction;
 

@@ -1,22 +1,14 @@
 //! Sets up the loopback device with rtnetlink(7), sends changes to nftables, and reads the packets that it logs
 //! (`nfnetlink_log.h`).
 
-use std::{
-    io,
-    net::IpAddr,
-    os::fd::{AsFd, OwnedFd},
+use std::{io, net::IpAddr, os::fd::OwnedFd};
+
+use isthmus_base::netlink::{Attributes, Message, NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, Socket, find_attribute};
+use rustix::{
+    io::Errno,
+    net::{netlink::NETFILTER, sockopt},
 };
 
-use rustix::net::{
-    AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with, sockopt,
-};
-
-const HEADER_BYTES: usize = 16;
-const NLM_F_REQUEST: u16 = 0x1;
-const NLM_F_ACK: u16 = 0x4;
-const REQUEST: u16 = NLM_F_REQUEST | NLM_F_ACK;
-const NLM_F_APPEND: u16 = 0x800;
-const NLM_F_CREATE: u16 = 0x400;
 const RTM_SETLINK: u16 = 19;
 const RTM_NEWADDR: u16 = 20;
 const RTM_NEWROUTE: u16 = 24;
@@ -43,7 +35,8 @@ const LOG_BUFFER_BYTES: usize = 8 << 20;
 /// Brings the loopback device up. With segmentation offload, a batch of datagrams would be logged as one datagram.
 pub fn enable_loopback() -> io::Result<()> {
     let link = [0, LOOPBACK_INDEX, IFF_UP, IFF_UP].map(u32::to_ne_bytes).concat();
-    request(open(None)?, RTM_SETLINK, REQUEST, &[link, attribute(IFLA_GSO_MAX_SEGS, &1u32.to_ne_bytes())?])
+    let attributes = Attributes::new().bytes(IFLA_GSO_MAX_SEGS, &1u32.to_ne_bytes());
+    configure(RTM_SETLINK, 0, &link, attributes)
 }
 
 /// Adds an address to the loopback device.
@@ -52,78 +45,61 @@ pub fn add_address(address: IpAddr) -> io::Result<()> {
     let (family, octets) = encode(address);
     // An `ifaddrmsg` with `RT_SCOPE_HOST`.
     let head = [[family, prefix_length, 0, 254], LOOPBACK_INDEX.to_ne_bytes()].concat();
-    request(open(None)?, RTM_NEWADDR, REQUEST | NLM_F_CREATE, &[head, attribute(IFA_LOCAL, &octets)?])
+    configure(RTM_NEWADDR, NLM_F_CREATE, &head, Attributes::new().bytes(IFA_LOCAL, &octets))
 }
 
 /// Does what `ip route add local default dev lo src LOOPBACK` does.
 pub fn make_all_addresses_local(loopback: IpAddr) -> io::Result<()> {
     let (family, source) = encode(loopback);
     // An `rtmsg` with `RT_TABLE_LOCAL`, `RTPROT_STATIC`, `RT_SCOPE_HOST` and `RTN_LOCAL`.
-    let route = vec![family, 0, 0, 0, 255, 4, 254, 2, 0, 0, 0, 0];
-    let body = [route, attribute(RTA_OIF, &LOOPBACK_INDEX.to_ne_bytes())?, attribute(RTA_PREFSRC, &source)?];
-    request(open(None)?, RTM_NEWROUTE, REQUEST | NLM_F_CREATE, &body)
+    let route = [family, 0, 0, 0, 255, 4, 254, 2, 0, 0, 0, 0];
+    let attributes = Attributes::new().bytes(RTA_OIF, &LOOPBACK_INDEX.to_ne_bytes()).bytes(RTA_PREFSRC, &source);
+    configure(RTM_NEWROUTE, NLM_F_CREATE, &route, attributes)
 }
 
 /// Returns true if packets to the address stay in this network namespace.
 pub(crate) fn is_local(address: IpAddr) -> io::Result<bool> {
     let (family, octets) = encode(address);
-    let route = [vec![family], vec![0; 11], attribute(RTA_DST, &octets)?].concat();
-    let socket = open(None)?;
-    send(&socket, &message(RTM_GETROUTE, NLM_F_REQUEST, &route)?, SendFlags::empty())?;
+    let head = [family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let socket = Socket::open(None)?;
+    socket.send(&[Message::new(RTM_GETROUTE, 0, &head, Attributes::new().bytes(RTA_DST, &octets))])?;
+    let route = socket.receive().map_err(|_| io::Error::other(format!("there is no route to {address}")))?;
     // The type of the route is the eighth byte of an `rtmsg`.
-    let mut response = [0; HEADER_BYTES + 8];
-    recv(&socket, &mut response, RecvFlags::DONTWAIT)?;
-    let [_, _, _, _, a, b, .., route_type] = response;
-    if u16::from_ne_bytes([a, b]) != RTM_NEWROUTE {
-        return Err(io::Error::other(format!("there is no route to {address}")));
-    }
-    Ok(route_type == RTN_LOCAL)
-}
-
-fn open_netfilter() -> io::Result<OwnedFd> {
-    open(Some(netlink::NETFILTER))
+    Ok(route.get(7) == Some(&RTN_LOCAL))
 }
 
 /// Makes all changes in the family `inet`, or none. Each has its kind of message and its attributes.
-pub(crate) fn change_nftables(changes: &[(u16, Vec<u8>)]) -> io::Result<()> {
+pub(crate) fn change_nftables(changes: Vec<(u16, Attributes)>) -> io::Result<()> {
     let subsystem = [[0, 0], NFNL_SUBSYS_NFTABLES.to_be_bytes()].concat();
-    let mut batch = message(NFNL_MSG_BATCH_BEGIN, NLM_F_REQUEST, &subsystem)?;
+    let mut batch = vec![Message::new(NFNL_MSG_BATCH_BEGIN, 0, &subsystem, Attributes::new())];
     for (kind, attributes) in changes {
-        let body = [&[NFPROTO_INET, 0, 0, 0], attributes.as_slice()].concat();
-        batch.extend(message((NFNL_SUBSYS_NFTABLES << 8) | kind, NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND, &body)?);
+        let kind = (NFNL_SUBSYS_NFTABLES << 8) | kind;
+        batch.push(Message::new(kind, NLM_F_CREATE | NLM_F_APPEND, &[NFPROTO_INET, 0, 0, 0], attributes));
     }
-    batch.extend(message(NFNL_MSG_BATCH_END, NLM_F_REQUEST, &subsystem)?);
-    let socket = open_netfilter()?;
-    send(&socket, &batch, SendFlags::empty())?;
+    batch.push(Message::new(NFNL_MSG_BATCH_END, 0, &subsystem, Attributes::new()));
+    let socket = Socket::open(Some(NETFILTER))?;
+    socket.send(&batch)?;
     // Without `NLM_F_ACK`, the kernel answers only with errors.
-    match read_acknowledgement(socket) {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
-        result => result,
+    match socket.receive() {
+        Ok(_) | Err(Errno::AGAIN) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Returns a socket that receives the packets of a log group.
 pub fn subscribe_to_log(group: u16) -> io::Result<OwnedFd> {
-    let socket = open_netfilter()?;
+    let socket = Socket::open(Some(NETFILTER))?;
     sockopt::set_socket_recv_buffer_size(&socket, LOG_BUFFER_BYTES)?;
-    let body = [[[0, 0], group.to_be_bytes()].concat(), attribute(NFULA_CFG_CMD, &[NFULNL_CFG_CMD_BIND])?];
-    request(&socket, NFULNL_MSG_CONFIG, REQUEST, &body)?;
-    Ok(socket)
+    let head = [[0, 0], group.to_be_bytes()].concat();
+    let command = Attributes::new().bytes(NFULA_CFG_CMD, &[NFULNL_CFG_CMD_BIND]);
+    socket.request(Message::new(NFULNL_MSG_CONFIG, NLM_F_ACK, &head, command))?;
+    Ok(socket.into())
 }
 
 /// Returns the IP packet in a message of the log.
 pub fn logged_packet(message: &[u8]) -> Option<&[u8]> {
     // An `nfgenmsg` of four bytes comes before the attributes.
-    let mut attributes = message.get(HEADER_BYTES + 4..)?;
-    loop {
-        let (length, rest) = attributes.split_first_chunk()?;
-        let length = usize::from(u16::from_ne_bytes(*length));
-        let value = attributes.get(4..length)?;
-        if u16::from_ne_bytes(*rest.first_chunk()?) == NFULA_PAYLOAD {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
+    find_attribute(message, 4, NFULA_PAYLOAD)
 }
 
 /// Returns the family and the bytes of an address.
@@ -134,35 +110,8 @@ pub(crate) fn encode(address: IpAddr) -> (u8, Vec<u8>) {
     }
 }
 
-fn open(protocol: Option<Protocol>) -> io::Result<OwnedFd> {
-    Ok(socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?)
-}
-
-pub(crate) fn attribute(kind: u16, value: &[u8]) -> io::Result<Vec<u8>> {
-    let length = u16::try_from(value.len() + 4).map_err(io::Error::other)?;
-    let mut bytes = [&length.to_ne_bytes(), &kind.to_ne_bytes(), value].concat();
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
-    Ok(bytes)
-}
-
-fn request(socket: impl AsFd, kind: u16, flags: u16, body: &[Vec<u8>]) -> io::Result<()> {
-    send(&socket, &message(kind, flags, &body.concat())?, SendFlags::empty())?;
-    read_acknowledgement(socket)
-}
-
-fn message(kind: u16, flags: u16, body: &[u8]) -> io::Result<Vec<u8>> {
-    let length = u32::try_from(HEADER_BYTES + body.len()).map_err(io::Error::other)?;
-    Ok([length.to_ne_bytes().as_slice(), &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], body].concat())
-}
-
-/// It does not wait, because the kernel has answered when a request is sent.
-fn read_acknowledgement(socket: impl AsFd) -> io::Result<()> {
-    // The header of the acknowledgement is followed by 0 or a negative errno.
-    let mut response = [0; HEADER_BYTES + 4];
-    recv(&socket, &mut response, RecvFlags::DONTWAIT)?;
-    let [.., a, b, c, d] = response;
-    match i32::from_ne_bytes([a, b, c, d]) {
-        0 => Ok(()),
-        code => Err(io::Error::from_raw_os_error(code.saturating_neg())),
-    }
+/// Changes a link, an address or a route.
+fn configure(kind: u16, flags: u16, head: &[u8], attributes: Attributes) -> io::Result<()> {
+    Socket::open(None)?.request(Message::new(kind, NLM_F_ACK | flags, head, attributes))?;
+    Ok(())
 }

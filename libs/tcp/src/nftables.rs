@@ -1,18 +1,20 @@
 //! Writes a chain of nftables over netlink, so the machine needs no `nft`. The numbers are those of
-//! `linux/netfilter/nf_tables.h`, and `nft --debug=netlink` prints the expressions of a rule.
+//! `linux/netfilter/nf_tables.h`, where an attribute has the number of its place in its enum. `nft --debug=netlink` prints
+//! the expressions of a rule.
 
 use std::{
     io,
     net::{IpAddr, SocketAddr},
 };
 
-use crate::netlink::{self, LOOPBACK_INDEX, attribute, encode};
+use isthmus_base::netlink::Attributes;
+
+use crate::netlink::{self, LOOPBACK_INDEX, encode};
 
 const NFT_MSG_NEWTABLE: u16 = 0;
 const NFT_MSG_DELTABLE: u16 = 2;
 const NFT_MSG_NEWCHAIN: u16 = 3;
 const NFT_MSG_NEWRULE: u16 = 6;
-const NLA_F_NESTED: u16 = 0x8000;
 const NF_INET_PRE_ROUTING: u32 = 0;
 const NF_INET_POST_ROUTING: u32 = 4;
 const NF_IP_PRI_MANGLE: i32 = -150;
@@ -39,20 +41,9 @@ const TCP_CHECKSUM_OFFSET: u32 = 16;
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 
-/// A netlink attribute, with the number that its place in the header's enum gives it.
-#[derive(Clone)]
-enum Field {
-    Number(u16, u32),
-    Text(u16, &'static str),
-    Bytes(u16, Vec<u8>),
-    Nested(u16, Vec<Field>),
-}
-
-use Field::{Bytes, Nested, Number, Text};
-
 /// A list of expressions. Each method adds the expressions for the words of `nft` in its comment.
 #[derive(Default)]
-pub struct Rule(Vec<Field>);
+pub struct Rule(Vec<Attributes>);
 
 impl Rule {
     /// `meta l4proto tcp`
@@ -120,20 +111,22 @@ impl Rule {
 
     /// `socket transparent 0`
     pub fn has_ordinary_socket(self) -> Self {
-        self.expression("socket", &[Number(1, NFT_SOCKET_TRANSPARENT), Number(2, NFT_REG_1)]).compare(NFT_CMP_EQ, &[0])
+        let fields = Attributes::new().number(1, NFT_SOCKET_TRANSPARENT).number(2, NFT_REG_1);
+        self.expression("socket", &fields).compare(NFT_CMP_EQ, &[0])
     }
 
     /// `tproxy ip to LISTENER` or `tproxy ip6 to LISTENER`
     pub fn tproxy(self, listener: SocketAddr) -> Self {
         let (family, address) = encode(listener.ip());
+        let fields = Attributes::new().number(1, family.into()).number(2, NFT_REG_1).number(3, NFT_REG_2);
         self.load_value(NFT_REG_1, &address)
             .load_value(NFT_REG_2, &listener.port().to_be_bytes())
-            .expression("tproxy", &[Number(1, family.into()), Number(2, NFT_REG_1), Number(3, NFT_REG_2)])
+            .expression("tproxy", &fields)
     }
 
     /// `log group GROUP queue-threshold 1`
     pub fn log(self, group: u16) -> Self {
-        self.expression("log", &[Bytes(1, group.to_be_bytes().into()), Bytes(4, 1u16.to_be_bytes().into())])
+        self.expression("log", &Attributes::new().bytes(1, &group.to_be_bytes()).bytes(4, &1u16.to_be_bytes()))
     }
 
     /// `accept`
@@ -147,45 +140,46 @@ impl Rule {
     }
 
     fn verdict(self, code: u32) -> Self {
-        let verdict = Nested(2, vec![Number(1, code)]);
-        self.expression("immediate", &[Number(1, NFT_REG_VERDICT), Nested(2, vec![verdict])])
+        let verdict = Attributes::new().nested(2, &Attributes::new().number(1, code));
+        self.expression("immediate", &Attributes::new().number(1, NFT_REG_VERDICT).nested(2, &verdict))
     }
 
     fn load_value(self, register: u32, value: &[u8]) -> Self {
-        self.expression("immediate", &[Number(1, register), data(2, value)])
+        self.expression("immediate", &Attributes::new().number(1, register).data(2, value))
     }
 
     fn load_meta(self, key: u32) -> Self {
-        self.expression("meta", &[Number(1, NFT_REG_1), Number(2, key)])
+        self.expression("meta", &Attributes::new().number(1, NFT_REG_1).number(2, key))
     }
 
     fn load_payload(self, header: u32, offset: u32, length: u32) -> Self {
-        self.expression("payload", &[Number(1, NFT_REG_1), Number(2, header), Number(3, offset), Number(4, length)])
+        let fields = Attributes::new().number(1, NFT_REG_1).number(2, header).number(3, offset).number(4, length);
+        self.expression("payload", &fields)
     }
 
     fn store_in_tcp_header(self, offset: u8, length: u32) -> Self {
-        let fields = [
-            Number(2, NFT_PAYLOAD_TRANSPORT_HEADER),
-            Number(3, offset.into()),
-            Number(4, length),
-            Number(5, NFT_REG_1),
-            Number(6, NFT_PAYLOAD_CSUM_INET),
-            Number(7, TCP_CHECKSUM_OFFSET),
-        ];
+        let fields = Attributes::new()
+            .number(2, NFT_PAYLOAD_TRANSPORT_HEADER)
+            .number(3, offset.into())
+            .number(4, length)
+            .number(5, NFT_REG_1)
+            .number(6, NFT_PAYLOAD_CSUM_INET)
+            .number(7, TCP_CHECKSUM_OFFSET);
         self.expression("payload", &fields)
     }
 
     fn bitwise(self, length: u32, mask: &[u8], xor: &[u8]) -> Self {
-        let fields = [Number(1, NFT_REG_1), Number(2, NFT_REG_1), Number(3, length), data(4, mask), data(5, xor)];
+        let fields =
+            Attributes::new().number(1, NFT_REG_1).number(2, NFT_REG_1).number(3, length).data(4, mask).data(5, xor);
         self.expression("bitwise", &fields)
     }
 
     fn compare(self, operator: u32, value: &[u8]) -> Self {
-        self.expression("cmp", &[Number(1, NFT_REG_1), Number(2, operator), data(3, value)])
+        self.expression("cmp", &Attributes::new().number(1, NFT_REG_1).number(2, operator).data(3, value))
     }
 
-    fn expression(mut self, name: &'static str, fields: &[Field]) -> Self {
-        self.0.push(Nested(1, vec![Text(1, name), Nested(2, fields.into())]));
+    fn expression(mut self, name: &str, fields: &Attributes) -> Self {
+        self.0.push(Attributes::new().text(1, name).nested(2, fields));
         self
     }
 }
@@ -209,54 +203,38 @@ impl Chain {
         Self { table, name, hook: NF_INET_POST_ROUTING }
     }
 
-    fn creation(self, rules: Vec<Rule>) -> io::Result<Vec<(u16, Vec<u8>)>> {
-        let hook = vec![Number(1, self.hook), Number(2, NF_IP_PRI_MANGLE.cast_unsigned())];
-        let chain = [Text(1, self.table), Text(3, self.name), Nested(4, hook), Text(7, "filter")];
-        let mut changes =
-            vec![(NFT_MSG_NEWTABLE, serialize(&[Text(1, self.table)])?), (NFT_MSG_NEWCHAIN, serialize(&chain)?)];
+    fn creation(self, rules: Vec<Rule>) -> Vec<(u16, Attributes)> {
+        let hook = Attributes::new().number(1, self.hook).number(2, NF_IP_PRI_MANGLE.cast_unsigned());
+        let chain = self.table().text(3, self.name).nested(4, &hook).text(7, "filter");
+        let mut changes = vec![(NFT_MSG_NEWTABLE, self.table()), (NFT_MSG_NEWCHAIN, chain)];
         for Rule(expressions) in rules {
-            let rule = [Text(1, self.table), Text(2, self.name), Nested(4, expressions)];
-            changes.push((NFT_MSG_NEWRULE, serialize(&rule)?));
+            changes.push((NFT_MSG_NEWRULE, self.table().text(2, self.name).list(4, expressions)));
         }
-        Ok(changes)
+        changes
     }
 
     /// The table is created first, because deleting a missing table is an error.
-    fn deletion(self) -> io::Result<Vec<(u16, Vec<u8>)>> {
-        let table = serialize(&[Text(1, self.table)])?;
-        Ok(vec![(NFT_MSG_NEWTABLE, table.clone()), (NFT_MSG_DELTABLE, table)])
+    fn deletion(self) -> Vec<(u16, Attributes)> {
+        vec![(NFT_MSG_NEWTABLE, self.table()), (NFT_MSG_DELTABLE, self.table())]
+    }
+
+    /// Returns the name of the table, which is the first attribute of each kind of message.
+    fn table(self) -> Attributes {
+        Attributes::new().text(1, self.table)
     }
 }
 
 /// Creates a chain in the network namespace of the calling thread.
 pub fn install(chain: Chain, rules: Vec<Rule>) -> io::Result<()> {
-    netlink::change_nftables(&chain.creation(rules)?)
+    netlink::change_nftables(chain.creation(rules))
 }
 
 /// As [`install`], but deletes an earlier table of that name in the same step.
 pub(crate) fn replace(chain: Chain, rules: Vec<Rule>) -> io::Result<()> {
-    netlink::change_nftables(&[chain.deletion()?, chain.creation(rules)?].concat())
+    netlink::change_nftables([chain.deletion(), chain.creation(rules)].concat())
 }
 
 /// Deletes the table of a chain, if it exists.
 pub(crate) fn remove(chain: Chain) -> io::Result<()> {
-    netlink::change_nftables(&chain.deletion()?)
-}
-
-/// Returns a field that holds an `NFTA_DATA_VALUE`.
-fn data(kind: u16, value: &[u8]) -> Field {
-    Nested(kind, vec![Bytes(1, value.into())])
-}
-
-fn serialize(fields: &[Field]) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![];
-    for field in fields {
-        bytes.extend(match field {
-            Number(kind, number) => attribute(*kind, &number.to_be_bytes())?,
-            Text(kind, text) => attribute(*kind, format!("{text}\0").as_bytes())?,
-            Bytes(kind, value) => attribute(*kind, value)?,
-            Nested(kind, fields) => attribute(kind | NLA_F_NESTED, &serialize(fields)?)?,
-        });
-    }
-    Ok(bytes)
+    netlink::change_nftables(chain.deletion())
 }

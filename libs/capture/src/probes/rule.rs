@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::attributes::Attributes;
+use isthmus_base::netlink::Attributes;
 
 const NFT_REG_VERDICT: u32 = 0;
 const NFT_REG_1: u32 = 1;
