@@ -27,7 +27,6 @@
 //! | [`feed`], [`dns`] | the servers for proxies and gateways (port 15012) and for DNS (port 15053) |
 //! | [`federation`], [`remote_clusters`] | exchanges statements with other clusters through the federation member |
 //! | `author`, `commit` | who starts or cancels an operation; waiting for its commit |
-//! | `segments` | the files that continue a large state file |
 //! | [`tracers`] | asks a connected sidecar for a trace |
 //! | `rate_limits` | the token buckets that the proxies of the cluster share |
 //! | [`replicas`] | shares clients and decisions between the replicas of control |
@@ -67,7 +66,6 @@ pub mod remote_clusters;
 pub mod replicas;
 pub mod rollouts;
 pub mod run;
-mod segments;
 pub mod sources;
 pub mod tracers;
 pub mod trust;

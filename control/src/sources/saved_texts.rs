@@ -7,21 +7,14 @@ use isthmus_mesh::{
     changed_keys::{changed_keys, is_same},
     changed_text::common_ends,
 };
-use isthmus_runtime::disk::{self, DiskError, StateFile};
+use isthmus_runtime::disk::{
+    DiskError, StateFile,
+    chain::{Chain, Layout},
+};
 use serde::{Deserialize, Serialize};
 
-use crate::segments;
-
-/// Format version of all files.
-const DISK_VERSION: u32 = 1;
-/// Texts of fewer bytes are always written together.
-const MIN_SPLIT_BYTES: usize = 128 << 10;
-/// A segment has at most one byte for this many of all texts.
-const BYTES_PER_CHANGE: usize = 16;
 /// A segment is written anew with each change until it has this many bytes. Then the next segment begins.
 const FULL_SEGMENT_BYTES: usize = 16 << 10;
-/// After this many segments the main file is written anew.
-const SEGMENTS: usize = 16;
 
 /// What is saved of a directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -97,14 +90,37 @@ impl Changes {
     }
 }
 
+/// The layout of the files. Sizes are bytes of text.
+struct TextLayout;
+
+impl Layout for TextLayout {
+    type Main = SavedState;
+    type Changes = Changes;
+    type Base = SavedState;
+
+    const VERSION: u32 = 1;
+    const MAIN_NAME: &'static str = "the last valid configuration";
+    const SEGMENT_NAME: &'static str = "the latest valid configuration";
+    const SEGMENTS: usize = 16;
+    const MIN_SIZE: usize = 128 << 10;
+    const SIZE_PER_CHANGE: usize = 16;
+
+    fn full_size(_total: usize) -> usize {
+        FULL_SEGMENT_BYTES
+    }
+
+    fn apply(main: &mut SavedState, changes: Changes) -> bool {
+        let continues = main.generation == Some(changes.generation);
+        if continues {
+            main.apply(changes);
+        }
+        continues
+    }
+}
+
 /// The state files.
 pub(super) struct SavedTexts {
-    all: StateFile,
-    segments: Vec<StateFile>,
-    /// The number of full segments.
-    full: usize,
-    /// What this process wrote to the main file and to the full segments.
-    written: Option<SavedState>,
+    chain: Chain<TextLayout>,
     /// No segment has a later generation than this.
     generation: u64,
 }
@@ -112,52 +128,38 @@ pub(super) struct SavedTexts {
 impl SavedTexts {
     /// Opens the files, of which `path` is the main file. Returns the state of an earlier run too.
     pub(super) fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
-        let segments = segments::beside(&path, SEGMENTS, "the latest valid configuration");
-        let chain = segments::load::<Changes>(&path, &segments, DISK_VERSION)?;
-        let generation = chain.iter().flatten().map(|changes| changes.generation).max().unwrap_or_default();
-        let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
-        if let Some(saved) = &mut saved {
-            for changes in chain {
-                let Some(changes) = changes.filter(|changes| saved.generation == Some(changes.generation)) else {
-                    break;
-                };
-                saved.apply(changes);
-            }
-        }
-        let all = StateFile::new(path, "the last valid configuration");
-        Ok((Self { all, segments, full: 0, written: None, generation }, saved))
+        let (chain, stored) = Chain::<TextLayout>::open(path)?;
+        let generation = stored.segments().map(|changes| changes.generation).max().unwrap_or_default();
+        Ok((Self { chain, generation }, stored.into_state()))
     }
 
     /// Writes what changed. Returns true if it is on disk.
     pub(super) async fn save(&mut self, mut state: SavedState) -> bool {
-        if let Some(segment) = self.segments.get(self.full)
-            && let Some(changes) = self.changes_to(&state)
+        if let Some(changes) = self.changes_to(&state)
+            && let Some(segment) = self.chain.segment_for(changes.bytes(), state.bytes())
         {
-            let Some(changes) = write(segment, changes).await else { return false };
-            if changes.bytes() >= FULL_SEGMENT_BYTES {
-                self.full += 1;
-                self.written = Some(SavedState { generation: Some(changes.generation), ..state });
-            }
+            let Some(changes) = write(segment.file(), changes).await else { return false };
+            self.chain.segment_written(segment, || SavedState { generation: Some(changes.generation), ..state });
             return true;
         }
-        self.full = 0;
         self.generation = self.generation.wrapping_add(1);
-        state.generation = (state.bytes() >= MIN_SPLIT_BYTES).then_some(self.generation);
-        self.written = write(&self.all, state).await;
-        self.written.is_some()
+        state.generation = (state.bytes() >= TextLayout::MIN_SIZE).then_some(self.generation);
+        let written = write(self.chain.main(), state).await;
+        self.chain.restart(written);
+        self.chain.base().is_some()
     }
 
     /// Brings the main file up to date, because older releases read no other.
     pub(super) async fn close(&self, state: SavedState) {
         let has_any = |changes: Changes| !changes.texts.is_empty() || !changes.edits.is_empty();
-        if self.full > 0 || self.changes_to(&state).is_some_and(has_any) {
-            write(&self.all, state).await;
+        if self.chain.has_full_segments() || self.changes_to(&state).is_some_and(has_any) {
+            write(self.chain.main(), state).await;
         }
     }
 
     /// Returns `None` if everything must be written.
     fn changes_to(&self, state: &SavedState) -> Option<Changes> {
-        let written = self.written.as_ref().filter(|old| {
+        let written = self.chain.base().filter(|old| {
             old.winners == state.winners && old.rejected == state.rejected && old.unopened == state.unopened
         })?;
         let mut changes = Changes { generation: written.generation?, texts: BTreeMap::new(), edits: BTreeMap::new() };
@@ -169,18 +171,20 @@ impl SavedTexts {
                 None => drop(changes.texts.insert(file.clone(), new.cloned())),
             }
         }
-        (changes.bytes() < state.bytes() / BYTES_PER_CHANGE).then_some(changes)
+        Some(changes)
     }
 }
 
 /// Returns the content once it is on disk.
 async fn write<T: Serialize + Send + 'static>(file: &StateFile, content: T) -> Option<T> {
     let file = file.clone();
-    tokio::task::spawn_blocking(move || file.write(DISK_VERSION, &content).then_some(content)).await.ok()?
+    tokio::task::spawn_blocking(move || file.write(TextLayout::VERSION, &content).then_some(content)).await.ok()?
 }
 
 #[cfg(test)]
 mod tests {
+    use isthmus_runtime::disk::load_versioned;
+
     use super::*;
 
     #[tokio::test]
@@ -188,10 +192,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("sources.json");
         let state = |large: &str, small: &str| {
-            let texts = [("large".into(), large.repeat(MIN_SPLIT_BYTES).into()), (small.into(), "text".into())];
+            let texts = [("large".into(), large.repeat(TextLayout::MIN_SIZE).into()), (small.into(), "text".into())];
             SavedState::new(texts.into(), BTreeMap::new())
         };
-        let first_file = || disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts;
+        let first_file = || load_versioned::<SavedState>(&path, TextLayout::VERSION).unwrap().unwrap().texts;
         for _restart in 0..2 {
             let mut files = SavedTexts::open(path.clone()).unwrap().0;
             for (large, small, is_whole) in [("x", "a", true), ("x", "b", false), ("y", "c", true), ("y", "d", false)] {
@@ -209,9 +213,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("sources.json");
         let mut state = SavedState::default();
-        state.texts.insert("large".into(), "x".repeat(4 * MIN_SPLIT_BYTES).into());
+        state.texts.insert("large".into(), "x".repeat(4 * TextLayout::MIN_SIZE).into());
         let mut files = SavedTexts::open(path.clone()).unwrap().0;
-        for number in 0..2 * SEGMENTS + 4 {
+        for number in 0..2 * TextLayout::SEGMENTS + 4 {
             let text = format!("{number:02}").repeat(FULL_SEGMENT_BYTES / 4);
             state.texts.insert(format!("file-{}", number % 5), text.into());
             assert!(files.save(state.clone()).await);
@@ -219,13 +223,13 @@ mod tests {
         }
         assert_eq!(files.generation, 2);
         files.close(state.clone()).await;
-        assert!(disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts == state.texts);
+        assert!(load_versioned::<SavedState>(&path, TextLayout::VERSION).unwrap().unwrap().texts == state.texts);
     }
 
     #[tokio::test]
     async fn an_edit_of_a_large_file_is_written_without_the_rest() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, rest) = (directory.path().join("sources.json"), "é".repeat(MIN_SPLIT_BYTES));
+        let (path, rest) = (directory.path().join("sources.json"), "é".repeat(TextLayout::MIN_SIZE));
         let state = |middle| {
             SavedState::new([("large".into(), format!("{rest}{middle}{rest}").into())].into(), BTreeMap::new())
         };
@@ -234,8 +238,8 @@ mod tests {
             assert!(files.save(state(middle)).await);
             assert!(SavedTexts::open(path.clone()).unwrap().1.unwrap().texts == state(middle).texts);
         }
-        assert!(std::fs::metadata(files.segments[0].path()).unwrap().len() < 1000);
+        assert!(std::fs::metadata(path.with_extension("changes.json")).unwrap().len() < 1000);
         files.close(state("e")).await;
-        assert!(disk::load_versioned::<SavedState>(&path, DISK_VERSION).unwrap().unwrap().texts == state("e").texts);
+        assert!(load_versioned::<SavedState>(&path, TextLayout::VERSION).unwrap().unwrap().texts == state("e").texts);
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! All files and directories created here are accessible to the user of this process only.
 
+pub mod chain;
 pub mod checksum;
 #[cfg(unix)]
 mod private;

@@ -11,7 +11,7 @@
 //! | [`drain`] | the two steps in which a process stops |
 //! | [`readiness`], [`metrics`], [`logs`], [`errors`] | readiness, Prometheus metrics, logs, and errors with their causes |
 //! | [`process_usage`], [`open_files`] | memory and CPU time of a process; its limit of open files |
-//! | [`disk`] | atomic, versioned state files |
+//! | [`disk`] | atomic, versioned state files, and chains of their changes |
 //! | [`identity`], [`enrolment`] | the certificate of a process: getting it, renewing it |
 //! | [`trust`], [`certificate`], [`spiffe`] | roots by trust domain; the content of certificates |
 //! | [`tls`] | TLS 1.3 between SPIFFE identities |

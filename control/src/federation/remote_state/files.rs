@@ -4,34 +4,51 @@
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use isthmus_runtime::disk::{self, DiskError, StateFile};
+use isthmus_runtime::disk::{
+    DiskError,
+    chain::{Chain, Layout},
+};
 
-use super::{RemoteState, SavedState};
-use crate::segments;
+use super::{RemoteState, SavedState, saved::SavedChanges};
 
-/// Format version of all files.
-const DISK_VERSION: u32 = 1;
-/// A segment has at most one statement for this many in the main file.
-const STATEMENTS_PER_CHANGE: usize = 8;
-/// With fewer statements there are no segments.
-const FEW_STATEMENTS: usize = 128;
 /// A segment is written anew until it has one statement for this many. Then the next segment begins.
 const STATEMENTS_PER_FULL_SEGMENT: usize = 32;
-/// After this many segments the main file is written anew, because a start has to verify them all.
-const SEGMENTS: usize = 8;
 /// The least time between writes. After a crash the watch sends again what is missing.
 const MIN_DELAY: Duration = Duration::from_secs(5);
 /// For each statement of the mesh, how long exports and summaries may wait for the disk: 30 s with 60,000.
 const DELAY_PER_STATEMENT: Duration = Duration::from_micros(500);
 
+/// The layout of the files. Sizes are numbers of statements.
+struct StatementLayout;
+
+impl Layout for StatementLayout {
+    type Main = SavedState;
+    type Changes = SavedChanges;
+    /// The watch position.
+    type Base = (u64, String);
+
+    const VERSION: u32 = 1;
+    const MAIN_NAME: &'static str = "the statements of other clusters";
+    const SEGMENT_NAME: &'static str = "the latest statements of other clusters";
+    /// A start has to verify all segments, so there are few.
+    const SEGMENTS: usize = 8;
+    const MIN_SIZE: usize = 128;
+    const SIZE_PER_CHANGE: usize = 8;
+
+    fn full_size(total: usize) -> usize {
+        total / STATEMENTS_PER_FULL_SEGMENT
+    }
+
+    fn apply(main: &mut SavedState, changes: SavedChanges) -> bool {
+        main.append(changes);
+        // Each later segment names its own position, so `append` can judge it too.
+        true
+    }
+}
+
 /// The state files.
 pub struct StateFiles {
-    all: StateFile,
-    segments: Vec<StateFile>,
-    /// The number of full segments.
-    full: usize,
-    /// The watch position at which the next segment begins, once this process has written the main file.
-    written_at: Option<(u64, String)>,
+    chain: Chain<StatementLayout>,
 }
 
 impl StateFiles {
@@ -40,16 +57,8 @@ impl StateFiles {
     /// # Errors
     /// Fails if a file exists and cannot be read. A damaged file is set aside.
     pub fn open(path: PathBuf) -> Result<(Self, Option<SavedState>), DiskError> {
-        let segments = segments::beside(&path, SEGMENTS, "the latest statements of other clusters");
-        let chain = segments::load(&path, &segments, DISK_VERSION)?;
-        let mut saved: Option<SavedState> = disk::load_cache(&path, DISK_VERSION)?;
-        if let Some(saved) = &mut saved {
-            for changes in chain.into_iter().flatten() {
-                saved.append(changes);
-            }
-        }
-        let all = StateFile::new(path, "the statements of other clusters");
-        Ok((Self { all, segments, full: 0, written_at: None }, saved))
+        let (chain, stored) = Chain::open(path)?;
+        Ok((Self { chain }, stored.into_state()))
     }
 
     /// Returns how long the unsaved changes of a state may wait.
@@ -61,17 +70,14 @@ impl StateFiles {
 
     /// Writes what changed. It does not wait for the disk, because the caller also receives heartbeats.
     pub async fn save(&mut self, state: &mut RemoteState) {
-        let count = state.count();
-        let recent = state.recent.as_ref().map(BTreeSet::len);
-        let recent = recent.filter(|recent| count >= FEW_STATEMENTS && *recent < count / STATEMENTS_PER_CHANGE);
-        match (self.segments.get(self.full), self.written_at.clone(), recent) {
-            (Some(segment), Some(base), Some(recent)) => {
-                segment.stream_in_background(DISK_VERSION, state.changes_to_save(base));
-                if recent >= count / STATEMENTS_PER_FULL_SEGMENT {
-                    self.begin_segment(self.full + 1, state);
-                }
-            }
-            _ => self.save_all(state).await,
+        if let Some(recent) = &state.recent
+            && let Some(segment) = self.chain.segment_for(recent.len(), state.count())
+            && let Some(base) = self.chain.base()
+        {
+            segment.file().stream_in_background(StatementLayout::VERSION, state.changes_to_save(base.clone()));
+            self.chain.segment_written(segment, || begin_segment(state));
+        } else {
+            self.save_all(state).await;
         }
     }
 
@@ -81,21 +87,18 @@ impl StateFiles {
         if !state.is_loaded() {
             return;
         }
-        self.begin_segment(0, state);
-        self.all.stream_in_background(DISK_VERSION, state.to_save());
-    }
-
-    fn begin_segment(&mut self, index: usize, state: &mut RemoteState) {
-        self.full = index;
-        self.written_at = Some(state.watch_position());
-        state.recent = Some(BTreeSet::new());
+        self.chain.restart(Some(begin_segment(state)));
+        self.chain.main().stream_in_background(StatementLayout::VERSION, state.to_save());
     }
 
     /// Waits until all files are on disk, or could not be written.
     pub async fn attempted(&self) {
-        self.all.attempted().await;
-        for segment in &self.segments {
-            segment.attempted().await;
-        }
+        self.chain.attempted().await;
     }
+}
+
+/// Begins to collect the changes for a new segment. Returns the position that it continues.
+fn begin_segment(state: &mut RemoteState) -> (u64, String) {
+    state.recent = Some(BTreeSet::new());
+    state.watch_position()
 }

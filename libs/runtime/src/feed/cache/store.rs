@@ -1,7 +1,8 @@
 //! The configuration on disk: `feed.json` has all resources, and `feed.journal` what changed since it was written. So a
 //! change costs its own size. Once the journal is as large as the rest, everything is written anew.
 //!
-//! The journal is not synced: each resource has its version, so control sends again whatever a crash has lost.
+//! The journal is not synced: each resource has its version, so control sends again whatever a crash has lost. That is
+//! why it is no [`disk::chain`], whose segments are whole files that each change replaces and syncs.
 
 use std::{
     fs::{File, OpenOptions},
