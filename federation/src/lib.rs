@@ -41,6 +41,7 @@ pub mod grpc;
 pub mod join;
 pub mod log_check;
 pub mod member;
+mod membership;
 pub mod metrics;
 pub mod problems;
 pub mod raft;

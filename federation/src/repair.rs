@@ -11,7 +11,6 @@
 //! state ([`answer`]). The store verifies what arrives, so a peer can withhold statements but not forge them. [`Ahead`]
 //! does the same for changes of the membership. Nothing here has sockets or a clock.
 
-mod ahead;
 mod claims;
 mod replay;
 
@@ -24,8 +23,8 @@ use isthmus_types::statement::Version;
 use isthmus_wire::federation::{Fetch, OriginDigest, RepairRequest, RepairResponse, SignedStatement, StatementVersion};
 use prost::Message;
 
-pub use self::ahead::Ahead;
 pub(crate) use self::{claims::Claims, replay::Replay};
+pub use crate::membership::Ahead;
 use crate::{
     state::{Hash, version_of},
     store::StatementStore,

@@ -1,0 +1,5 @@
+//! Decides who is a member of the mesh.
+
+mod ahead;
+
+pub use self::ahead::Ahead;
