@@ -17,6 +17,7 @@
 //! | [`session`] | One stream between two members, opened by either side |
 //! | `dialer` | Connects to another member, over TCP or QUIC |
 //! | `address_hints` | Addresses of moved clusters, from an operator or a token |
+//! | `membership` | Decides who is a member, from the log and from what is known ahead of it: pure |
 //! | [`store`], [`watcher`] | What this member knows now, and the history that watchers resume from |
 //! | [`repair`] | Anti-entropy: two members compare their states, and fetch what they lack |
 //! | [`batch`] | Chooses the statements of a log entry |

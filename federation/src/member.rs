@@ -64,7 +64,6 @@ use crate::{
     log_check::LogCheck,
     problems::Problems,
     raft::{Raft, TypeConfig, snapshot_transfer::IncomingSnapshot, state_machine::StateMachine},
-    repair::Ahead,
     session::Sessions,
     state::{Blob, Command, MembershipChange, State},
     store::StatementStore,
@@ -125,10 +124,10 @@ pub struct Member {
     pending_statements: Mutex<BTreeMap<(String, String), SignedStatement>>,
     replication: Mutex<status::Replication>,
     repairs: repair::Repairs,
-    ahead: Mutex<Ahead>,
+    /// Held while the changes ahead of the log or the local ejections change, so that their files change in the same order.
+    membership_files: Mutex<()>,
     /// When a caller without a certificate last had changes of the membership verified.
     last_introduced_changes: Mutex<Option<Instant>>,
-    local_ejections: Mutex<local_ejection::LocalEjections>,
     /// Allows one bootstrap or join at a time, because the first decides what the member is.
     pub(crate) adoption_lock: tokio::sync::Mutex<()>,
     /// Lets this member admit one cluster at a time, because concurrent joins would compete for one Raft id.
@@ -182,9 +181,8 @@ impl Member {
             pending_statements: Mutex::default(),
             replication: Mutex::default(),
             repairs: repair::Repairs::default(),
-            ahead: Mutex::default(),
+            membership_files: Mutex::default(),
             last_introduced_changes: Mutex::default(),
-            local_ejections: Mutex::default(),
             adoption_lock: tokio::sync::Mutex::default(),
             admission_lock: tokio::sync::Mutex::default(),
             membership_lock: tokio::sync::Mutex::default(),

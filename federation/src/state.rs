@@ -117,6 +117,11 @@ impl State {
         self.ejected_keys.contains(key)
     }
 
+    /// Returns true if a cluster is an operator of the mesh.
+    pub(crate) fn is_operator(&self, cluster: &str) -> bool {
+        self.member(cluster).is_some_and(|member| member.operator)
+    }
+
     /// Returns a token by its id.
     #[must_use]
     pub fn token(&self, id: &str) -> Option<&TokenRecord> {

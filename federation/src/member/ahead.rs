@@ -6,9 +6,9 @@ use std::{sync::Arc, time::Duration};
 use isthmus_base::disk;
 use tokio::time::{Instant, sleep};
 
-use super::{Member, intervals::POLL_INTERVAL};
+use super::{Member, MemberIdentity, intervals::POLL_INTERVAL};
 use crate::{
-    repair::Ahead,
+    membership::Ahead,
     state::{Command, State},
 };
 
@@ -25,51 +25,42 @@ struct Stored {
 }
 
 impl Member {
-    /// Calls `read` with the committed membership history. A new member knows more of it than its log has.
-    pub(super) fn with_history<T>(&self, read: impl FnOnce(&[Command]) -> T) -> T {
-        let Some((_, machine, identity)) = self.raft.get() else { return read(&[]) };
-        let at_join = identity.membership_history.as_slice();
-        machine.with_state(|state| {
-            read(std::cmp::max_by_key(state.membership_history(), at_join, |history| history.len()))
-        })
-    }
-
     /// Returns the number of committed changes of the membership that this member knows.
     pub(super) fn committed_changes(&self) -> u64 {
-        self.with_history(|history| history.len() as u64)
+        let membership = self.store.membership();
+        self.with_state(|log| membership.committed_history(log).len() as u64).unwrap_or(0)
     }
 
     /// Returns true once the log has brought all changes that this member learned when it joined.
     pub(super) fn has_applied_own_join(&self) -> bool {
-        let known = self.committed_changes();
-        self.with_state(|state| state.membership_history().len() as u64 >= known).unwrap_or(false)
+        self.with_state(|log| self.store.membership().has_caught_up(log)).unwrap_or(false)
     }
 
     /// Returns the encoded changes for a peer that knows the first `known` committed changes.
     pub(super) fn changes_after(&self, known: u64) -> Vec<Vec<u8>> {
-        let ahead = self.ahead.lock().clone();
-        self.with_history(|history| {
-            let committed = history.iter().skip(usize::try_from(known).unwrap_or(usize::MAX));
-            let changes = committed.chain(ahead.commands()).take(Ahead::MAX_OFFERED);
-            changes.filter_map(|change| serde_json::to_vec(change).ok()).collect()
-        })
+        let membership = self.store.membership();
+        let known = usize::try_from(known).unwrap_or(usize::MAX);
+        let encode = |change: &Command| serde_json::to_vec(change).ok();
+        self.with_state(|log| membership.changes_after(log, known).filter_map(encode).collect()).unwrap_or_default()
     }
 
     /// Applies the changes that a peer of the same generation has sent.
     pub(super) fn learn_changes(&self, encoded: &[Vec<u8>], witness: Option<&str>) {
         let encoded = encoded.iter().take(Ahead::MAX_OFFERED);
         let offered: Vec<Command> = encoded.filter_map(|change| serde_json::from_slice(change).ok()).collect();
-        if offered.iter().any(|change| !self.ahead.lock().commands().contains(change)) {
+        if offered.iter().any(|change| !self.store.membership().changes_ahead().commands().contains(change)) {
             self.merge_ahead(offered, witness);
         }
     }
 
-    /// Continues with the changes of an earlier run.
-    pub(super) fn load_ahead(&self, raft_id: u64) -> Result<(), disk::DiskError> {
+    /// Gives the membership the history of this member's identity, and the changes of an earlier run.
+    pub(super) fn start_membership(&self, identity: &MemberIdentity) -> Result<(), disk::DiskError> {
         let stored: Option<Stored> = disk::load_versioned(self.file(FILE), FORMAT_VERSION)?;
-        if let Some(stored) = stored.filter(|stored| stored.raft_id == raft_id) {
-            *self.ahead.lock() = stored.changes;
-        }
+        let changes = stored.filter(|stored| stored.raft_id == identity.raft_id).map(|stored| stored.changes);
+        self.store.update_membership(|membership| {
+            membership.start(&identity.membership_history, changes.unwrap_or_default());
+            vec![]
+        });
         Ok(())
     }
 
@@ -81,32 +72,21 @@ impl Member {
             let is_away = |cluster: &str| cluster != self.cluster() && !self.sessions.is_connected(cluster);
             offered.retain(|command| command.key_change().is_none_or(|(signed, _)| is_away(&signed.cluster)));
         }
-        let mut ahead = self.ahead.lock();
-        let has_log = self.has_applied_own_join();
-        let committed = if has_log {
-            Ok(machine.with_state(State::without_statements))
-        } else {
-            State::from_history(&identity.membership_history)
-        };
-        let committed = match committed {
-            Ok(committed) => committed,
+        let files = self.membership_files.lock();
+        let before = self.store.membership();
+        match before.merge(machine.with_state(State::without_statements), offered, witness) {
+            Ok(merged) => self.store.update_membership(|membership| membership.adopt(merged)),
             Err(error) => return tracing::error!(error, "the membership history in member.json is not valid"),
-        };
-        let before = ahead.clone();
-        let mut records = ahead.merge(&committed, offered, witness);
-        if !has_log {
-            // The log will bring the join of an ejected cluster before its ejection.
-            records.splice(..0, committed.members().filter(|member| member.ejected).cloned());
         }
-        self.store.set_members_ahead(&committed, records);
-        if *ahead != before {
+        let ahead = self.store.membership().changes_ahead().clone();
+        if ahead != *before.changes_ahead() {
             tracing::info!(count = ahead.commands().len(), "changes of the membership are known ahead of the log");
-            let stored = Stored { raft_id: identity.raft_id, changes: ahead.clone() };
+            let stored = Stored { raft_id: identity.raft_id, changes: ahead };
             if let Err(error) = disk::store_versioned(self.file(FILE), FORMAT_VERSION, &stored) {
                 tracing::error!(%error, "changes of the membership are in force, but a restart would forget them");
             }
         }
-        drop(ahead);
+        drop(files);
         self.update_trust();
     }
 }
@@ -121,10 +101,10 @@ pub(super) async fn settle_changes_ahead(member: Arc<Member>) {
             merged_at = position;
             member.merge_ahead(vec![], None);
         }
-        if member.ahead.lock().commands().is_empty() || !member.status().quorum {
+        let ahead = member.store.membership().changes_ahead().clone();
+        if ahead.commands().is_empty() || !member.status().quorum {
             waiting_since = Instant::now();
         } else if waiting_since.elapsed() >= PROPOSE_AFTER {
-            let ahead = member.ahead.lock().clone();
             for command in ahead.commands() {
                 if let Err(refusal) = member.write(command.clone()).await {
                     tracing::debug!(%refusal, "a change of the membership that a peer has sent is not committed");

@@ -1,21 +1,17 @@
 //! Ejections without a quorum. They take effect in the local cluster at once, also after a restart, and in the rest of
 //! the mesh when they are committed.
 
-use std::collections::BTreeMap;
-
 use isthmus_base::disk;
 
 use super::Member;
 use crate::{
     error::{Error, Refusal},
+    membership::{EjectionStep, LocalEjections, Membership},
     state::{Blob, MembershipChange},
 };
 
-/// The format of `shunned.json`.
+const FILE: &str = "shunned.json";
 const FORMAT_VERSION: u32 = 1;
-
-/// Clusters that are ejected here and not in the log yet, each with its federation key.
-pub(super) type LocalEjections = BTreeMap<String, Blob>;
 
 /// The progress of an ejection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +60,11 @@ impl Member {
 
     /// Ejects a cluster with this federation key locally, until the log has the ejection.
     pub(super) fn store_local_ejection(&self, cluster: &str, key: Blob) -> Result<(), disk::DiskError> {
-        self.update_local_ejections(|ejections| drop(ejections.insert(cluster.to_owned(), key.clone())))?;
+        let _files = self.membership_files.lock();
+        let mut ejections = self.store.membership().local_ejections().clone();
+        ejections.insert(cluster.to_owned(), key.clone());
+        // An ejection that a restart would forget must not be reported as made.
+        disk::store_versioned(self.file(FILE), FORMAT_VERSION, &ejections)?;
         self.eject_locally(cluster, key);
         Ok(())
     }
@@ -73,12 +73,11 @@ impl Member {
     pub(super) fn load_local_ejections(&self) -> Result<(), Error> {
         let remedy = "it has the ejections that were made here without a quorum, and no other member has them: remove \
                       it, start the member, and repeat each such `isthmus cluster eject` at once";
-        let stored = disk::load_and_migrate::<LocalEjections>(self.file("shunned.json"), FORMAT_VERSION);
+        let stored = disk::load_and_migrate::<LocalEjections>(self.file(FILE), FORMAT_VERSION);
         let stored = stored.map_err(|error| Error::from_state_file(error.with_remedy(remedy)))?;
-        for (cluster, key) in stored.iter().flatten() {
-            self.eject_locally(cluster, key.clone());
+        for (cluster, key) in stored.into_iter().flatten() {
+            self.eject_locally(&cluster, key);
         }
-        *self.local_ejections.lock() = stored.unwrap_or_default();
         Ok(())
     }
 
@@ -88,54 +87,49 @@ impl Member {
         self.update_trust();
     }
 
-    /// Forgets a local ejection that was committed. The store may keep it, because an ejected key never joins again.
-    pub(super) fn on_ejection_committed(&self, cluster: &str) {
-        if self.local_ejections.lock().contains_key(cluster) {
-            self.remove_local_ejection(cluster);
-        }
-    }
-
-    /// Writes local ejections to the log once there is a quorum. Reverts them if the local cluster is no longer an
-    /// operator.
+    /// Takes the next step of each local ejection.
     pub(super) async fn propose_local_ejections(&self) {
-        let waiting = self.local_ejections.lock().clone();
-        if waiting.is_empty() || !self.status().quorum {
-            return;
-        }
-        let is_operator = self.is_operator();
+        let waiting = self.store.membership().local_ejections().clone();
         for (cluster, key) in waiting {
-            // A takeover or a snapshot has brought the ejection.
-            if self.with_state(|state| state.is_ejected(&key)).unwrap_or(false) {
-                self.remove_local_ejection(&cluster);
-            } else if !is_operator {
-                tracing::warn!(cluster, "local ejection reverted: this cluster is no longer an operator of the mesh");
-                self.store.set_local_ejection(&cluster, None);
-                self.remove_local_ejection(&cluster);
-                self.update_trust();
-            } else if let Err(refusal) =
-                self.change_membership(MembershipChange::Eject { cluster: cluster.clone(), key }).await
-            {
-                tracing::debug!(%refusal, cluster, "an ejection is not committed yet");
+            let Ok(step) = self.with_state(|log| Membership::ejection_step(log, self.cluster(), &key)) else { return };
+            match step {
+                EjectionStep::End => self.end_local_ejection(&cluster, &key),
+                // Without a quorum, the log may be too old to say who is an operator.
+                _ if !self.status().quorum => {}
+                EjectionStep::Revert => {
+                    tracing::warn!(
+                        cluster,
+                        "local ejection reverted: this cluster is no longer an operator of the mesh"
+                    );
+                    self.end_local_ejection(&cluster, &key);
+                }
+                EjectionStep::Propose => {
+                    let ejection = MembershipChange::Eject { cluster: cluster.clone(), key };
+                    if let Err(refusal) = self.change_membership(ejection).await {
+                        tracing::debug!(%refusal, cluster, "an ejection is not committed yet");
+                    }
+                }
             }
         }
     }
 
     pub(super) fn is_operator(&self) -> bool {
-        self.with_state(|state| state.member(self.cluster()).is_some_and(|member| member.operator)).unwrap_or(false)
+        self.with_state(|state| state.is_operator(self.cluster())).unwrap_or(false)
     }
 
-    fn remove_local_ejection(&self, cluster: &str) {
-        if let Err(error) = self.update_local_ejections(|ejections| drop(ejections.remove(cluster))) {
-            tracing::warn!(%error, cluster, "the file of local ejections is out of date; the ejection is checked again");
+    fn end_local_ejection(&self, cluster: &str, key: &Blob) {
+        let Some(machine) = self.state_machine() else { return };
+        let _files = self.membership_files.lock();
+        // An administrator may have ejected a later installation of the cluster meanwhile.
+        if self.store.membership().local_ejections().get(cluster) != Some(key) {
+            return;
         }
-    }
-
-    fn update_local_ejections(&self, change: impl FnOnce(&mut LocalEjections)) -> Result<(), disk::DiskError> {
-        let mut ejections = self.local_ejections.lock();
-        let mut changed = ejections.clone();
-        change(&mut changed);
-        disk::store_versioned(self.file("shunned.json"), FORMAT_VERSION, &changed)?;
-        *ejections = changed;
-        Ok(())
+        machine
+            .with_state(|log| self.store.update_membership(|membership| membership.end_local_ejection(cluster, log)));
+        self.update_trust();
+        let membership = self.store.membership();
+        if let Err(error) = disk::store_versioned(self.file(FILE), FORMAT_VERSION, membership.local_ejections()) {
+            tracing::warn!(%error, cluster, "the file of local ejections is out of date; the next start checks it again");
+        }
     }
 }

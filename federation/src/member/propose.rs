@@ -57,9 +57,8 @@ impl Member {
         self.wait_for(|| {
             let stored = self.store.members();
             self.with_state(|state| {
-                let is_operator = |cluster: &str| state.member(cluster).is_some_and(|member| member.operator);
                 let mut members = stored.iter().filter(|record| !record.ejected);
-                members.all(|record| record.operator == is_operator(&record.cluster)).then_some(())
+                members.all(|record| record.operator == state.is_operator(&record.cluster)).then_some(())
             })
         })
         .await

@@ -63,7 +63,7 @@ impl Member {
         let waiting: Vec<_> = staying.into_iter().map(|member| member.cluster).collect();
         let failed =
             |error: String| Refusal::new(format!("the backup is not restored: {error}"), "see the log of the member");
-        if state.member(self.cluster()).is_some_and(|member| member.operator) {
+        if state.is_operator(self.cluster()) {
             // Earlier releases can join a generation that an operator has begun.
             let generation = token::to_hex(&token::random_bytes(8)?);
             state.begin_generation(record, generation, &self.signing_key()).map_err(failed)?;

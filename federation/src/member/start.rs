@@ -100,7 +100,7 @@ impl Member {
 
     async fn start(self: &Arc<Self>, identity: MemberIdentity, storage: Storage) -> Result<(), Error> {
         let Storage { log, machine, changes } = storage;
-        self.load_ahead(identity.raft_id).map_err(Error::from_state_file)?;
+        self.start_membership(&identity).map_err(Error::from_state_file)?;
         let config = raft::config(&identity.mesh, self.config.timing)?;
         let owner = Owner {
             mesh: identity.mesh.clone(),

@@ -68,12 +68,7 @@ impl Member {
         let Some(machine) = self.state_machine() else { return };
         match event {
             StateEvent::SnapshotInstalled => machine.with_state(|state| self.store.load_state(state)),
-            StateEvent::Changed(Change::Member(record)) => {
-                if record.ejected {
-                    self.on_ejection_committed(&record.cluster);
-                }
-                self.store.update_member(&self.mesh(), record);
-            }
+            StateEvent::Changed(Change::Member(record)) => self.store.update_member(&self.mesh(), record),
             StateEvent::Changed(Change::Token(_)) => return,
             StateEvent::Changed(Change::Statement(statement)) => {
                 let all_committed = self.remove_pending(&statement) && self.pending_statements.lock().is_empty();

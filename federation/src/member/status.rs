@@ -99,7 +99,7 @@ impl Member {
             joint_consensus: sets.len() > 1,
             expelled: self.is_copy()
                 || self.check_not_dismissed().is_err()
-                || self.store.member(self.cluster()).is_some_and(|record| record.ejected),
+                || self.store.membership().is_ejected(self.cluster()),
         }
     }
 

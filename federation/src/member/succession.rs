@@ -46,21 +46,9 @@ impl Member {
 
     /// Returns the membership as far as this member knows it, also while its log is still behind its own join.
     pub(super) fn known_membership(&self) -> Result<State, Refusal> {
-        self.raft().ok_or_else(Refusal::not_joined)?;
-        let history = self.with_history(<[Command]>::to_vec);
-        let invalid = |reason: String| Refusal::new(reason, "let this member join again");
-        let mut state = State::from_history(&history).map_err(invalid)?;
-        for command in self.ahead.lock().commands() {
-            state.apply(command.clone());
-        }
-        for (cluster, key) in self.local_ejections.lock().clone() {
-            state.apply(MembershipChange::Eject { cluster, key }.sign(
-                &self.mesh(),
-                self.cluster(),
-                &self.signing_key(),
-            ));
-        }
-        Ok(state)
+        let log = self.with_state(State::without_statements)?;
+        let sign = |ejection: MembershipChange| ejection.sign(&self.mesh(), self.cluster(), &self.signing_key());
+        self.store.membership().to_state(log, sign).map_err(|reason| Refusal::new(reason, "let this member join again"))
     }
 
     /// Adds all statements that this member knows to a state.

@@ -132,7 +132,7 @@ pub(crate) struct Frozen {
 impl Frozen {
     pub(super) fn new(
         history: &History,
-        members: &BTreeMap<String, MemberRecord>,
+        members: Vec<MemberRecord>,
         statements: &BTreeMap<String, ClusterStatements>,
     ) -> Self {
         let share = |latest: &ClusterStatements| -> Vec<_> {
@@ -143,7 +143,7 @@ impl Frozen {
         Self {
             revision: history.revision,
             history: history.id.clone(),
-            members: members.values().cloned().collect(),
+            members,
             statements: statements.iter().map(|(cluster, latest)| (cluster.clone(), share(latest))).collect(),
         }
     }

@@ -183,6 +183,8 @@ impl Cluster {
             && let Some(member) = self.open_member()
         {
             for mut record in member.store.members().into_iter().filter(|record| record.ejected) {
+                // The store accepts the entry only if it seems to be of another installation.
+                record.original_key = b"another installation".to_vec();
                 record.ejected = false;
                 member.store.update_member(MESH, record);
             }
