@@ -9,7 +9,7 @@ const LAST_KEY_VERSION: u64 = 2;
 
 #[derive(Clone, Debug)]
 enum Input {
-    Commit(MemberRecord),
+    Commit(Box<MemberRecord>),
     Ahead(Vec<MemberRecord>),
     LocalEjection(&'static str, Option<Blob>),
 }
@@ -47,7 +47,7 @@ fn record_ahead() -> impl Strategy<Value = MemberRecord> {
 fn inputs() -> impl Strategy<Value = Vec<Input>> {
     let ejection = (prop::sample::select(&CLUSTERS[..]), prop::option::of(1..3_u64));
     let input = prop_oneof![
-        3 => committed_record().prop_map(Input::Commit),
+        3 => committed_record().prop_map(|record| Input::Commit(Box::new(record))),
         2 => prop::collection::vec(record_ahead(), 0..3).prop_map(Input::Ahead),
         1 => ejection.prop_map(|(cluster, id)| Input::LocalEjection(cluster, id.map(|id| Blob(key(id, 0))))),
     ];
@@ -56,7 +56,7 @@ fn inputs() -> impl Strategy<Value = Vec<Input>> {
 
 fn apply(membership: &mut Membership, input: &Input) -> Vec<Effect> {
     match input.clone() {
-        Input::Commit(record) => membership.commit("mesh", record),
+        Input::Commit(record) => membership.commit("mesh", *record),
         Input::Ahead(records) => membership.set_ahead(&State::default(), records),
         Input::LocalEjection(cluster, key) => membership.set_local_ejection(cluster, key),
     }
