@@ -24,7 +24,7 @@ use crate::{
     mirror,
     peer::Peer,
     real::Cluster,
-    session::{Session, Shared},
+    session::{EndpointWrites, Session, Shared},
 };
 
 /// The time in which the leader has to commit all proposals.
@@ -134,25 +134,30 @@ impl Peers {
 
     /// Returns how many waiting changes a member of the measured release writes to the log, `seconds` after its last write.
     fn changes_due(&self, waiting: usize, seconds: u32) -> usize {
-        if !self.shared.defers_endpoints.load(Ordering::Relaxed) {
-            return waiting;
+        match *self.shared.endpoint_writes.lock() {
+            EndpointWrites::AtOnce => waiting,
+            EndpointWrites::ByBudget => {
+                batch::changes_due(waiting, self.all.len() as u32 + 1, Duration::from_secs(seconds.into()))
+            }
+            EndpointWrites::Never => 0,
         }
-        batch::changes_due(waiting, self.all.len() as u32 + 1, Duration::from_secs(seconds.into()))
     }
 
-    /// Returns the seconds between two writes of a peer that changes one endpoint a second.
-    fn log_interval(&self) -> u32 {
-        let mut seconds = 1_u32;
-        while self.changes_due(batch::MIN_CHANGES.min(seconds as usize), seconds) == 0 {
-            seconds += 1;
+    /// Returns the seconds between two writes of a peer that changes one endpoint a second, if it writes at all.
+    fn log_interval(&self) -> Option<u32> {
+        let writes = *self.shared.endpoint_writes.lock();
+        let is_due = |seconds: &u32| self.changes_due(batch::MIN_CHANGES.min(*seconds as usize), *seconds) > 0;
+        match writes {
+            EndpointWrites::AtOnce => Some(1),
+            EndpointWrites::ByBudget => (1..u32::MAX).find(is_due),
+            EndpointWrites::Never => None,
         }
-        seconds
     }
 
     /// Gives the peers whose turn comes within `seconds` the earlier changes that they will write. So a short measurement
     /// sees as many writes to the log as the steady state has.
     pub fn warm_up(&self, seconds: u32) -> Result<()> {
-        let interval = self.log_interval();
+        let Some(interval) = self.log_interval() else { return Ok(()) };
         let written = self.changes_due(batch::MIN_CHANGES.min(interval as usize), interval) as u32;
         for publisher in self.all.iter().filter(|publisher| publisher.turn(interval) < seconds) {
             (publisher.turn(interval) + 1..written).try_for_each(|_| self.add_endpoint(publisher))?;
@@ -179,7 +184,7 @@ impl Peers {
             for publisher in &self.all {
                 sleep_until(began + Duration::from_secs_f64(f64::from(second) + publisher.peer.phase)).await;
                 self.add_endpoint(publisher)?;
-                if second % interval == publisher.turn(interval) {
+                if let Some(interval) = interval.filter(|interval| second % interval == publisher.turn(*interval)) {
                     let mut unlogged = publisher.unlogged.borrow_mut();
                     let due = self.changes_due(unlogged.len(), interval);
                     self.propose(publisher, unlogged.drain(..due).collect())?;

@@ -4,10 +4,10 @@
 //! members send each other at intervals, it sends whenever the real member does. So it has the pace of any release.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -29,10 +29,12 @@ use isthmus_wire::{
         SignedStatement, SignedSummary, SummaryPart, SummaryReceipt, session_frame::Body,
     },
 };
+use parking_lot::Mutex;
 use prost::Message;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::Streaming;
 
 use crate::peer::Peer;
 
@@ -48,8 +50,30 @@ pub struct Shared {
     pub newest_member: watch::Sender<MemberRecord>,
     /// The proposals that the leader has not committed.
     pub uncommitted: AtomicU64,
-    /// True if the measured release collects changes of endpoints for a while before it writes them to the log.
-    pub defers_endpoints: AtomicBool,
+    pub endpoint_writes: Mutex<EndpointWrites>,
+}
+
+/// When a member of the measured release writes changes of endpoints to the log.
+#[derive(Clone, Copy, Default)]
+pub enum EndpointWrites {
+    /// Up to 0.3.0.
+    #[default]
+    AtOnce,
+    /// In 0.4.0.
+    ByBudget,
+    /// Since 0.5.0: only with other statements, of which the peers publish none.
+    Never,
+}
+
+impl EndpointWrites {
+    /// A hello names no release. Wire version 3 came with 0.4.0, and the second set of commands with 0.5.0.
+    fn of(hello: &SessionHello) -> Self {
+        match hello.wire_max {
+            ..3 => Self::AtOnce,
+            _ if hello.applies.contains(&2) => Self::Never,
+            _ => Self::ByBudget,
+        }
+    }
 }
 
 pub struct Session {
@@ -65,6 +89,8 @@ struct Connection {
     frames: mpsc::UnboundedSender<SessionFrame>,
     raft_id: u64,
     last_id: u64,
+    /// The encoded proposals that have no response yet, by the id of their call.
+    proposals: BTreeMap<u64, Vec<u8>>,
     /// The content of the last summary that was sent, if the real member accepts differences from it.
     last_summary: Vec<u8>,
     /// The parts of that summary that are not confirmed yet. Only the first is on its way.
@@ -72,6 +98,11 @@ struct Connection {
 }
 
 impl Connection {
+    fn propose(&mut self, command: Vec<u8>) {
+        self.call(Body::Propose(command.clone()));
+        self.proposals.insert(self.last_id, command);
+    }
+
     fn send(&self, id: u64, body: Body) {
         // The reading side notices the end of the connection.
         let _ = self.frames.send(SessionFrame { id, body: Some(body) });
@@ -93,9 +124,10 @@ impl Session {
     /// Keeps the session open, and proposes each of `batches` on it.
     pub async fn run(self, mut batches: mpsc::UnboundedReceiver<Vec<SignedStatement>>) {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+        let mut unanswered = Vec::new();
         for attempt in 0.. {
             // The first attempts may come before the real member knows the peer.
-            if let Err(error) = self.serve(&mut batches).await
+            if let Err(error) = self.serve(&mut batches, &mut unanswered).await
                 && attempt >= 10
                 && self.is_reader
             {
@@ -105,11 +137,22 @@ impl Session {
         }
     }
 
-    async fn serve(&self, batches: &mut mpsc::UnboundedReceiver<Vec<SignedStatement>>) -> Result<()> {
+    /// Serves one connection. It begins with the `unanswered` proposals of the last one, and leaves its own there.
+    async fn serve(
+        &self,
+        batches: &mut mpsc::UnboundedReceiver<Vec<SignedStatement>>,
+        unanswered: &mut Vec<Vec<u8>>,
+    ) -> Result<()> {
         let raft_id = self.shared.store.member(&self.peer.name).context("the peer has not joined")?.raft_id;
         let (frames, outgoing) = mpsc::unbounded_channel();
-        let mut connection =
-            Connection { frames, raft_id, last_id: 0, last_summary: vec![], summary_parts: VecDeque::new() };
+        let mut connection = Connection {
+            frames,
+            raft_id,
+            last_id: 0,
+            proposals: BTreeMap::new(),
+            last_summary: vec![],
+            summary_parts: VecDeque::new(),
+        };
         let hello = SessionHello {
             wire_min: *WIRE_VERSIONS.start(),
             wire_max: *WIRE_VERSIONS.end(),
@@ -121,15 +164,28 @@ impl Session {
         };
         connection.send(0, Body::Hello(hello));
         let mut client = self.peer.connect(&self.real).await?;
-        let mut incoming = client.session(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
+        let incoming = client.session(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
+        // The leader may have committed some of them, but a statement that is written twice changes nothing.
+        unanswered.drain(..).for_each(|command| connection.propose(command));
+        let ended = self.exchange(&mut connection, incoming, batches).await;
+        unanswered.extend(connection.proposals.into_values());
+        ended
+    }
+
+    async fn exchange(
+        &self,
+        connection: &mut Connection,
+        mut incoming: Streaming<SessionFrame>,
+        batches: &mut mpsc::UnboundedReceiver<Vec<SignedStatement>>,
+    ) -> Result<()> {
         let mut published = self.peer.published.subscribe();
         loop {
             tokio::select! {
-                frame = incoming.message() => self.handle(&mut connection, frame?.context("the session was closed")?)?,
+                frame = incoming.message() => self.handle(connection, frame?.context("the session was closed")?)?,
                 statement = published.recv() => connection.send(0, Body::Delta(statement?)),
                 Some(batch) = batches.recv() => {
                     let statements = batch.iter().map(|statement| Blob(statement.encode_to_vec())).collect();
-                    connection.call(Body::Propose(serde_json::to_vec(&Command::Statements { statements })?));
+                    connection.propose(serde_json::to_vec(&Command::Statements { statements })?);
                 }
             }
         }
@@ -139,7 +195,7 @@ impl Session {
         let Self { peer, shared, .. } = self;
         let id = frame.id;
         match frame.body.context("the member sends a frame that the peers do not know")? {
-            Body::Hello(hello) => shared.defers_endpoints.store(hello.wire_max >= 3, Ordering::Relaxed),
+            Body::Hello(hello) => *shared.endpoint_writes.lock() = EndpointWrites::of(&hello),
             Body::Raft(request) => {
                 let body = serde_json::to_vec(&self.answer_raft(&request)?)?;
                 connection.send(id, Body::RaftResponse(RaftResponse { body, error: String::new() }));
@@ -149,7 +205,9 @@ impl Session {
             }
             Body::ProposeResponse(response) => {
                 ensure!(response.error.is_empty(), "the leader refuses a proposal: {}", response.error);
-                shared.uncommitted.fetch_sub(1, Ordering::Relaxed);
+                if connection.proposals.remove(&id).is_some() {
+                    shared.uncommitted.fetch_sub(1, Ordering::Relaxed);
+                }
             }
             Body::Ping(_) => {
                 connection.send(id, Body::Pong(Done {}));
