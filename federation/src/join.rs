@@ -1,5 +1,8 @@
 //! How a cluster joins a mesh (docs/architecture/decisions.md, 15): a member issues a token, the new cluster redeems it, and the
 //! issuer adds it to the log.
+//!
+//! The log refuses a Raft id that is taken, so a join is applied only if no other join came after the issuer's checks. That
+//! keeps the count of a shared token's uses exact.
 
 mod check;
 mod configured_token;

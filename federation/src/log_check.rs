@@ -8,6 +8,10 @@
 //! a session opens, a member learns what the other one remembers of it. If its own log lacks any of that, it excludes
 //! itself for good, and says so in all its sessions. Nobody can exclude another member by a lie, because the proof is its
 //! own signature. Statements of clusters are exchanged all the same: they have signatures and versions of their own.
+//!
+//! The state of a log is its last stamp, its last committed entry, and the last term in which the member voted. A stamp is a
+//! number and a random id, which a member adds to its log at each start and every hour. If two members have committed
+//! different entries at the same place in the log, neither member replicates with the other.
 
 use std::{
     cmp::Ordering,

@@ -1,4 +1,7 @@
 //! The join secret: random text that the clusters of a fleet get before any of them runs.
+//!
+//! It stands for a shared token. The new member connects without verifying a certificate, and each side sends an HMAC of the
+//! TLS session's channel binding (RFC 9266). The issuer then names the token and its roots, and the join goes on as usual.
 
 use std::{
     fs::File,

@@ -3,6 +3,9 @@
 //! No session opens between them, so they exchange their trust bundles on a connection on which neither is verified. The
 //! federation key is the lasting identity of a cluster and signs its bundle, so it does not matter who delivers a bundle.
 //! An old bundle loses by its version. A stranger learns certificates of an authority and public keys.
+//!
+//! If the other member has missed the caller's join, the caller verifies that member and sends it the changes of the
+//! membership.
 
 use std::{convert::Infallible, time::Duration};
 

@@ -2,6 +2,14 @@
 //!
 //! Control stores the new key, and then repeats one request until the rotation is done. The next step follows from the log
 //! alone, so either process may end at any time.
+//!
+//! | step | written once |
+//! | --- | --- |
+//! | announce | every member replicates |
+//! | switch | every member has applied the announcement |
+//! | retire | the log has no statement of the old key, because control has signed everything again in a new epoch |
+//!
+//! After the last step, members drop what the old key has signed, and close the sessions that it has opened.
 
 use std::collections::BTreeMap;
 

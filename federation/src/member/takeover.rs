@@ -3,6 +3,9 @@
 //! Each survivor sends its [`Agreement`] to the others every second. A member that has signed another history answers
 //! with that history, and both merge the two. The founder begins the generation once all have signed the same history.
 //! Its history then has the takeover, and the others follow when they receive it.
+//!
+//! The founder is the oldest survivor that is an operator. It begins the new log with all statements that it knows. The
+//! other survivors start with empty logs, and then propose the statements that the founder lacked.
 
 mod request;
 

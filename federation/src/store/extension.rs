@@ -1,5 +1,8 @@
 //! Judges the extension of a statement (`isthmus_types::statement::extension`) for the store. The Raft state never looks
 //! at an extension, because members of earlier releases do not, and all members must apply the log alike.
+//!
+//! A relayed form without an extension never replaces a complete form, because the names of pods would vanish. If the log gets
+//! such a form, for example from a compromised member that proposes it first, members fetch the extension from each other.
 
 use isthmus_types::statement::{Content, extension::MAX_EXTENSION_SIZE};
 use isthmus_wire::{federation::SignedStatement, signing};
