@@ -20,7 +20,7 @@
 //! | `membership` | Decides who is a member, from the log and from what is known ahead of it: pure |
 //! | [`store`], [`watcher`] | What this member knows now, and the history that watchers resume from |
 //! | [`repair`] | Anti-entropy: two members compare their states, and fetch what they lack |
-//! | [`batch`] | Chooses the statements of a log entry |
+//! | [`batch`] | Decides which statements go into the log, and when |
 //! | [`voters`] | Decides which members vote |
 //! | [`token`], [`join`] | Join tokens, and how a cluster joins |
 //! | [`member`] | The running member and its background tasks |

@@ -35,17 +35,14 @@ mod takeover;
 mod transfer_vote;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use isthmus_base::{drain::Drain, errors::root_cause, federation_key::KeyRing, identity::Identity};
-use isthmus_wire::{
-    federation::{MemberDetails, SignedStatement},
-    signing::FederationKey,
-};
+use isthmus_wire::{federation::MemberDetails, signing::FederationKey};
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -57,6 +54,7 @@ pub(crate) use self::{
 };
 use crate::{
     address_hints::AddressHints,
+    batch::Pending,
     config::Config,
     dialer::DialErrors,
     error::{Error, Refusal},
@@ -120,8 +118,10 @@ pub struct Member {
     has_roots_from_control: Mutex<bool>,
     /// True once the store has what the other members hold under this cluster's name.
     has_own_statements: std::sync::atomic::AtomicBool,
-    /// Published statements that are not in the log yet, by cluster and key.
-    pending_statements: Mutex<BTreeMap<(String, String), SignedStatement>>,
+    /// The keys of the summaries that control has published through this process.
+    published_summaries: Mutex<BTreeSet<String>>,
+    /// Locked after the replicated state.
+    pending_statements: Mutex<Pending>,
     replication: Mutex<status::Replication>,
     repairs: repair::Repairs,
     /// Held while the changes ahead of the log or the local ejections change, so that their files change in the same order.
@@ -178,6 +178,7 @@ impl Member {
             last_heartbeat: Mutex::default(),
             has_roots_from_control: Mutex::default(),
             has_own_statements: false.into(),
+            published_summaries: Mutex::default(),
             pending_statements: Mutex::default(),
             replication: Mutex::default(),
             repairs: repair::Repairs::default(),

@@ -42,7 +42,7 @@ pub use self::{
 };
 pub(crate) use self::{
     shared::{Hash, Verified},
-    statements::{ClusterStatements, Update},
+    statements::{ClusterStatements, Update, is_summary_key},
 };
 
 /// A join token as the log stores it.
@@ -175,9 +175,15 @@ impl State {
             .filter_map(|(_, statement)| statement.decode())
     }
 
-    /// Returns true if the log has a statement in force under this key.
-    pub(crate) fn has_key(&self, cluster: &str, key: &str) -> bool {
-        self.statements.get(cluster).and_then(|latest| latest.get(key)).is_some_and(|latest| !latest.is_deletion)
+    /// Returns true if the log has a statement in force under this key, and the cluster still signs with the same
+    /// federation key.
+    pub(crate) fn has_with_current_key(&self, cluster: &str, key: &str) -> bool {
+        let Some(member) = self.member(cluster) else { return false };
+        let latest = self.statements.get(cluster).and_then(|latest| latest.get(key));
+        // The check of the signer hashes the statement, and only a rotation leaves statements of another key.
+        let is_current =
+            |latest: &Verified| member.second_key().is_none() || latest.is_signed_by(&member.federation_key);
+        latest.is_some_and(|latest| !latest.is_deletion && is_current(latest))
     }
 
     /// Returns a copy of the members and tokens.

@@ -25,7 +25,7 @@ use crate::{
     batch,
     config::BATCH_INTERVAL,
     raft::state_machine::StateEvent,
-    state::{Blob, Command, State, version_of},
+    state::{Blob, Command},
 };
 
 /// Control publishes a heartbeat every second. After this time without one, other members need another sign of life.
@@ -64,54 +64,17 @@ async fn propose_local_ejections(member: Arc<Member>) {
 
 /// Writes published statements to the log in batches. Those that cannot be written stay for the next batch.
 async fn propose_batches(member: Arc<Member>) {
-    let mut written_at = Instant::now();
     while member.drain.unless_draining(tokio::time::sleep(BATCH_INTERVAL)).await.is_some() {
-        if can_all_wait(&member) {
-            let waiting = member.pending_statements.lock().len();
-            let due = batch::changes_due(waiting, member.sessions.peer_count(), written_at.elapsed());
-            if due == 0 {
-                continue;
-            }
-            propose_oldest(&member, due).await;
-        } else {
+        if member.has_due_statements() {
             while !member.drain.is_draining() && propose_batch(&member).await {}
         }
-        written_at = Instant::now();
     }
-}
-
-/// Writes the oldest waiting statements. What the log lacks of a cluster is then newer than all that the log has.
-async fn propose_oldest(member: &Member, count: usize) {
-    let mut oldest: Vec<_> = member.pending_statements.lock().values().cloned().collect();
-    oldest.sort_by_key(version_of);
-    oldest.truncate(count);
-    while !member.drain.is_draining() {
-        let batch = batch::next(&oldest);
-        if !write_batch(member, &batch).await {
-            return;
-        }
-        oldest.drain(..batch.len());
-    }
-}
-
-/// Returns true if only changes of endpoints wait for the log. The peers have them already, or get them by repair.
-fn can_all_wait(member: &Member) -> bool {
-    let all_can_wait = |state: &State| {
-        let pending = member.pending_statements.lock();
-        let logged = state.highest_version(member.cluster());
-        pending.iter().all(|((cluster, key), statement)| {
-            // After an interrupted write, an operation in the log counts as committed only once the gaps before it close.
-            let is_gap = cluster == member.cluster() && version_of(statement) < logged;
-            !is_gap && key.starts_with("summary/") && state.has_key(cluster, key)
-        })
-    };
-    member.sessions.all_repair() && member.with_state(all_can_wait).unwrap_or(false)
 }
 
 /// Returns true if a batch was written that had no room for all waiting statements.
 async fn propose_batch(member: &Member) -> bool {
-    let waiting = member.pending_statements.lock().len();
-    let batch = batch::next(member.pending_statements.lock().values());
+    let waiting = member.pending_statements.lock().statements().len();
+    let batch = batch::next(member.pending_statements.lock().statements());
     // Statements that were published meanwhile wait for their turn, or a busy cluster would write without a pause.
     write_batch(member, &batch).await && batch.len() < waiting
 }
@@ -128,7 +91,7 @@ async fn write_batch(member: &Member, batch: &[SignedStatement]) -> bool {
         return false;
     }
     for statement in batch {
-        member.remove_pending(statement);
+        member.pending_statements.lock().remove(statement);
     }
     true
 }

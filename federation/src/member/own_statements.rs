@@ -1,7 +1,8 @@
 //! Hands control the statements that the federation holds under the local cluster's name.
 //!
 //! Control deletes what it neither knows nor finds there. So a member that has just started or joined, perhaps with no or
-//! older files, first hears what the other members have.
+//! older files, first hears what the other members have. An operation is lost if both control and its member
+//! lack it, and no member that has it answers in that time.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -9,6 +10,7 @@ use isthmus_wire::federation::{SignedStatement, Snapshot, WatchEvent, watch_even
 use tokio::time::{Instant, sleep};
 
 use super::Member;
+use crate::state::is_summary_key;
 
 /// How long the remaining members are awaited once one member has answered. Some of them may be down for good.
 const WAIT_FOR_ALL: Duration = Duration::from_secs(3);
@@ -45,9 +47,26 @@ impl Member {
         if !self.store.clusters().iter().all(|cluster| cluster == self.cluster() || has_answered(cluster)) {
             return vec![];
         }
-        let is_logged =
-            |statement: &&SignedStatement| self.with_state(|state| state.contains(statement)).unwrap_or(false);
-        statements.iter().filter(is_logged).map(|statement| statement.key.clone()).collect()
+        let is_settled = |statement: &&SignedStatement| {
+            if is_summary_key(&statement.key) {
+                // The log need not have the latest summary. If all members have restarted, a later version may be left only
+                // in the control planes of other clusters. None is later than one that has passed through this process.
+                self.published_summaries.lock().contains(&statement.key)
+            } else {
+                self.with_state(|state| state.contains(statement)).unwrap_or(false)
+            }
+        };
+        statements.iter().filter(is_settled).map(|statement| statement.key.clone()).collect()
+    }
+
+    /// Notes that control has published a new statement under this key.
+    pub(super) fn note_published(&self, key: &str) {
+        if key == "epoch" {
+            // An epoch ends the keys that it does not list.
+            self.published_summaries.lock().retain(|key| self.store.statement(self.cluster(), key).is_some());
+        } else if is_summary_key(key) {
+            self.published_summaries.lock().insert(key.to_owned());
+        }
     }
 
     async fn wait_for_own_statements(&self) {

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use super::Member;
 use crate::{
     raft::state_machine::StateEvent,
-    state::{Change, version_of},
-    store::{BUNDLE_KEY, Delivery, Ingested, extension},
+    state::Change,
+    store::{BUNDLE_KEY, Delivery, Ingested},
 };
 
 impl Member {
-    /// Publishes a statement of this cluster. It is sent to all connected members at once, and goes into the Raft log
-    /// with the next batch.
+    /// Publishes a statement of this cluster. It is sent to all connected members at once, and waits for the Raft log
+    /// in [`Pending`](crate::batch::Pending).
     pub(crate) fn publish(&self, statement: &SignedStatement) -> Ingested {
         let (ingested, statement) = self.store.receive(statement, Delivery::Whole);
         if ingested == Ingested::Applied {
@@ -23,6 +23,7 @@ impl Member {
             if statement.key == "lease" {
                 *self.last_heartbeat.lock() = Some(Instant::now());
             }
+            self.note_published(&statement.key);
             self.update_trust_from(&statement);
         }
         // Control compares its other statements once this member has reached a peer, and that may need the new roots.
@@ -45,22 +46,24 @@ impl Member {
         let is_missing =
             || self.state_machine().is_some_and(|machine| !machine.with_state(|state| state.contains(statement)));
         if statement.key != "lease" && is_missing() {
-            let mut pending = self.pending_statements.lock();
-            let id = (statement.cluster.clone(), statement.key.clone());
-            let replaces = |waiting: &SignedStatement| {
-                version_of(waiting) < version_of(statement) || extension::completes(statement, waiting)
-            };
-            if pending.get(&id).is_none_or(replaces) {
-                pending.insert(id, statement.clone());
-            }
+            self.pending_statements.lock().insert(statement);
         }
     }
 
-    /// Takes a committed statement from those that wait for the log. Returns false if it was not among them.
-    pub(super) fn remove_pending(&self, statement: &SignedStatement) -> bool {
-        let mut pending = self.pending_statements.lock();
-        let id = (statement.cluster.clone(), statement.key.clone());
-        pending.get(&id) == Some(statement) && pending.remove(&id).is_some()
+    /// Returns true if the pending statements have to be written to the log now.
+    pub(super) fn has_due_statements(&self) -> bool {
+        if self.pending_statements.lock().is_empty() {
+            return false;
+        }
+        let is_due = self.with_state(|log| self.pending_statements.lock().is_due(log, self.cluster()));
+        is_due.unwrap_or(false) || self.has_member_without_repair()
+    }
+
+    /// Returns true if a member of the mesh gets what it has missed from the log alone.
+    fn has_member_without_repair(&self) -> bool {
+        // Only the card tells the release of a member that has no session with this one.
+        let is_unreached = |cluster: &String| cluster != self.cluster() && !self.sessions.is_connected(cluster);
+        !self.sessions.all_repair() || self.store.clusters_before_repair().iter().any(is_unreached)
     }
 
     /// Applies a change of the replicated state to the store, the sessions and the trusted roots.
@@ -71,10 +74,10 @@ impl Member {
             StateEvent::Changed(Change::Member(record)) => self.store.update_member(&self.mesh(), record),
             StateEvent::Changed(Change::Token(_)) => return,
             StateEvent::Changed(Change::Statement(statement)) => {
-                let all_committed = self.remove_pending(&statement) && self.pending_statements.lock().is_empty();
+                let was_pending = self.pending_statements.lock().remove(&statement);
                 self.store.ingest(&statement);
                 // Control may be waiting for its statements to be committed, and learns it from the status.
-                if all_committed {
+                if was_pending && !self.has_due_statements() {
                     self.store.send_status(self.status());
                 }
                 return self.update_trust_from(&statement);

@@ -6,7 +6,7 @@ use isthmus_wire::federation::FederationStatus;
 use openraft::Membership;
 
 use super::{Member, raft_metrics};
-use crate::{error::Refusal, raft::Node, state::version_of};
+use crate::{error::Refusal, raft::Node};
 
 /// The voters of one set: cluster, and true if it is reachable.
 type VoterSet = Vec<(String, bool)>;
@@ -105,14 +105,7 @@ impl Member {
 
     /// Returns the version up to which all statements of the local cluster are in the log.
     fn committed_version(&self) -> Version {
-        let latest = self
-            .state_machine()
-            .map(|machine| machine.with_state(|state| state.highest_version(self.cluster())))
-            .unwrap_or_default();
-        let pending = self.pending_statements.lock();
-        let first_pending = pending.values().filter(|waiting| waiting.cluster == self.cluster()).map(version_of).min();
-        let before = |version: Version| Version { number: version.number.saturating_sub(1), ..version };
-        first_pending.map_or(latest, |pending| before(pending).min(latest))
+        self.with_state(|log| self.pending_statements.lock().committed_version(log, self.cluster())).unwrap_or_default()
     }
 
     fn replicated_version(&self, committed: Version) -> Version {

@@ -154,6 +154,11 @@ pub(super) fn decode(blob: &Blob) -> Option<SignedStatement> {
     SignedStatement::decode(blob.0.as_slice()).ok()
 }
 
+/// Returns true if a statement under this key is a summary of endpoints, or the deletion of a summary.
+pub(crate) fn is_summary_key(key: &str) -> bool {
+    key.starts_with("summary/")
+}
+
 /// Returns the version of a statement.
 #[must_use]
 pub fn version_of(statement: &SignedStatement) -> Version {

@@ -29,6 +29,12 @@ impl StatementStore {
         self.inner.lock().cards.get(cluster).is_some_and(|card| card.declines_vote)
     }
 
+    /// Returns the clusters whose information names a release that cannot repair, or no release.
+    pub(crate) fn clusters_before_repair(&self) -> Vec<String> {
+        let inner = self.inner.lock();
+        inner.cards.iter().filter(|(_, card)| card.is_before_repair).map(|(cluster, _)| cluster.clone()).collect()
+    }
+
     /// Returns the latest cluster information of each cluster.
     #[must_use]
     pub fn cluster_infos(&self) -> Vec<SignedStatement> {

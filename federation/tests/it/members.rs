@@ -3,6 +3,7 @@
 
 mod carriers;
 mod departures;
+mod endpoints;
 mod fleets;
 mod moves;
 mod repair;
@@ -53,6 +54,7 @@ struct Cluster {
     key: Vec<u8>,
     identity: Identity,
     gateway_identity: Identity,
+    control_identity: Identity,
     /// What it advertises in place of its own address.
     advertise: Vec<SocketAddr>,
     is_learner: bool,
@@ -61,15 +63,15 @@ struct Cluster {
     running: Option<(Runtime, Arc<Member>)>,
 }
 
-/// Returns the identities of the member and the gateway of a new cluster.
-fn identities(name: &str) -> [Identity; 2] {
+/// Returns the identities of the member, the gateway and control of a new cluster.
+fn identities(name: &str) -> [Identity; 3] {
     let root_key = KeyPair::generate().unwrap();
     let mut root = CertificateParams::default();
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     root.distinguished_name.push(DnType::CommonName, format!("root of {name}"));
     let root_certificate = root.self_signed(&root_key).unwrap().der().clone();
     let issuer = Issuer::new(root, root_key);
-    ["federation", "gateway"].map(|account| {
+    ["federation", "gateway", "control"].map(|account| {
         let key = KeyPair::generate().unwrap();
         let mut leaf = CertificateParams::default();
         let id = format!("spiffe://{name}.mesh.local/ns/isthmus-system/sa/{account}");
@@ -84,13 +86,14 @@ fn identities(name: &str) -> [Identity; 2] {
 impl Cluster {
     /// Starts the member of a new cluster. Each has an address of its own.
     fn start_new(name: &'static str, address: [u8; 4]) -> Self {
-        let [identity, gateway_identity] = identities(name);
+        let [identity, gateway_identity, control_identity] = identities(name);
         let mut cluster = Self {
             name,
             address: SocketAddr::new(IpAddr::from(address), 15050),
             key: FederationKey::generate_pkcs8().unwrap(),
             identity,
             gateway_identity,
+            control_identity,
             advertise: vec![],
             is_learner: false,
             fleet: Fleet::default(),

@@ -6,9 +6,10 @@
 //! wiped, clusters are reinstalled with a new key, and members are ejected. One member is byzantine, and may be the leader. Then all faults end, and
 //! the mesh must converge.
 //!
-//! The code under test is production code: openraft, the log and the snapshots on redb, `State`, `StatementStore`,
-//! watchers, the checks of a join, Raft's calls and the choice of voters. The [`disk`], the [`network`], the clock and
-//! all randomness are simulated; the last two come with openraft's simulated runtime. [`member`] connects the parts as
+//! The code under test is production code: openraft, the log and the snapshots on redb, `State`, `StatementStore` with
+//! its membership, repair, `Pending`, watchers, the checks of a join, Raft's calls and the choice of voters. With an odd
+//! seed, endpoints change and members [`repair`] each other. The [`disk`], the [`network`], the clock and all randomness
+//! are simulated; the last two come with openraft's simulated runtime. [`member`] connects the parts as
 //! `federation::member` does.
 //!
 //! A [`checker`] receives every event and asks the [`invariants`], one in each file. Injected [`bug`]s prove that each
@@ -31,7 +32,7 @@ mod disk;
 mod distance;
 mod faults;
 mod faulty_log;
-mod fixtures;
+pub mod fixtures;
 mod forged_snapshot;
 mod invariants;
 mod member;
@@ -39,6 +40,7 @@ mod mesh;
 mod network;
 mod older_copy;
 mod regressions;
+mod repair;
 mod scenario;
 mod sessions;
 mod slow_link;
@@ -47,7 +49,7 @@ mod types;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::simulation::scenario::{DEFAULT_SCENARIO, Outcome, run};
+use crate::simulation::scenario::{Outcome, Scenario, run};
 
 /// The number of seeds in a default run. Each takes a second or two, and the nightly workflow tries more.
 const SEEDS: u64 = 100;
@@ -80,7 +82,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> Vec<String> {
             if seed >= seeds.end {
                 return reports;
             }
-            reports.extend(report(seed, &run(seed, DEFAULT_SCENARIO, false)));
+            reports.extend(report(seed, &run(seed, Scenario::of_seed(seed), false)));
         }
     };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -108,8 +110,8 @@ fn every_invariant_holds_for_every_seed() {
 #[test]
 fn one_seed_runs_the_same_way_twice() {
     let seed = env_number("ISTHMUS_SEED").unwrap_or(1);
-    let first = run(seed, DEFAULT_SCENARIO, true);
-    let second = run(seed, DEFAULT_SCENARIO, true);
+    let first = run(seed, Scenario::of_seed(seed), true);
+    let second = run(seed, Scenario::of_seed(seed), true);
     if env_number("ISTHMUS_SEED").is_some() {
         println!("{}", first.trace.join("\n"));
     }

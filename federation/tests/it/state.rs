@@ -1,6 +1,7 @@
 //! The replicated state accepts only what its author signed, and each token admits one key.
 
 mod extensions;
+mod pending;
 mod repair;
 mod rotation;
 mod takeovers;

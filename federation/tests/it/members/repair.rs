@@ -18,7 +18,7 @@ use crate::members::{ALPN, Cluster, LIMIT, eventually, identities};
 
 /// Starts a member with a new root. Only its own store has the bundle.
 fn start_with_new_root(cluster: &mut Cluster) {
-    [cluster.identity, cluster.gateway_identity] = identities(cluster.name);
+    [cluster.identity, cluster.gateway_identity, cluster.control_identity] = identities(cluster.name);
     let roots = cluster.identity.local_roots().iter().map(|root| STANDARD.encode(root)).collect();
     let trust_domain = cluster.identity.spiffe().trust_domain().clone();
     let content = Content::TrustBundle(TrustBundle { trust_domain, roots });

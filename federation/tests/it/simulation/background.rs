@@ -33,9 +33,12 @@ pub fn spawn(member: &Arc<Member>) {
 async fn propose_batches(member: Arc<Member>) {
     while member.is_up() {
         sleep_ms(200).await;
-        let batch = batch::next(member.pending_statements.lock().values());
-        if !batch.is_empty() && member.write(&fixtures::statements(&batch)).await.is_ok() {
-            member.pending_statements.lock().retain(|_, statement| !batch.contains(statement));
+        let batch = batch::next(member.pending_statements.lock().statements());
+        if !batch.is_empty() && member.has_due_statements() && member.write(&fixtures::statements(&batch)).await.is_ok()
+        {
+            for statement in &batch {
+                member.pending_statements.lock().remove(statement);
+            }
         }
     }
     // After a power cut the rest of the process has to end too.

@@ -70,8 +70,8 @@ fn active_keys(contents: &BTreeMap<String, (Content, SignedStatement)>) -> Vec<S
     contents.iter().filter(|(_, (content, _))| is_active(content)).map(|(key, _)| key.clone()).collect()
 }
 
-/// Publishes a statement at random intervals.
-pub async fn publish_statements(mesh: Arc<SimulatedMesh>, at: usize) {
+/// Publishes a statement at random intervals. With `has_endpoints`, most statements are summaries.
+pub async fn publish_statements(mesh: Arc<SimulatedMesh>, at: usize, has_endpoints: bool) {
     while mesh.is_running() {
         sleep_ms(if mesh.is_healed() { 100 } else { 100 + mesh.random_below(700) }).await;
         let Some(member) = mesh.member(at) else { continue };
@@ -85,7 +85,11 @@ pub async fn publish_statements(mesh: Arc<SimulatedMesh>, at: usize) {
         }
         if !mesh.is_healed() || control.contents.len() < 2 {
             control.sequence += 1;
-            let content = fixtures::random_content(&mut mesh.rng.lock(), control.sequence);
+            let content = if has_endpoints && mesh.random_below(4) > 0 {
+                fixtures::random_endpoints(&mut mesh.rng.lock())
+            } else {
+                fixtures::random_content(&mut mesh.rng.lock(), control.sequence)
+            };
             control.publish(&member, content);
         }
     }

@@ -5,7 +5,7 @@ use isthmus_federation::{
     state::{Blob, Command, MembershipChange},
     token,
 };
-use isthmus_types::statement::{ClusterInfo, Content, ImportRules, Version};
+use isthmus_types::statement::{ClusterInfo, Content, ImportRules, StateCount, Summary, Version};
 use isthmus_wire::{
     federation::{JoinRequest, MemberRecord, SignedStatement},
     signing::FederationKey,
@@ -112,6 +112,26 @@ pub fn statement(cluster: &str, content: &Content, version: Version, key: &Feder
 pub fn statements(statements: &[SignedStatement]) -> Command {
     let encode = |statement: &SignedStatement| Blob(statement.encode_to_vec());
     Command::Statements { statements: statements.iter().map(encode).collect() }
+}
+
+/// Returns the summary of a group with so many ready endpoints.
+pub fn summary(group: &str, ready: u32) -> Content {
+    Content::Summary(Summary {
+        service: "shop/api".parse().expect("it is a valid name"),
+        zone: "zone".into(),
+        group: group.into(),
+        labels: [].into(),
+        identities: vec![],
+        count: StateCount { ready, ..StateCount::default() },
+        weight: ready,
+        pods: vec![],
+    })
+}
+
+/// Returns a change of the endpoints of one of two groups, or now and then the end of a group.
+pub fn random_endpoints(rng: &mut fastrand::Rng) -> Content {
+    let summary = summary(if rng.bool() { "a" } else { "b" }, rng.u32(1..100));
+    if rng.u8(..10) == 0 { Content::Deleted { key: summary.key() } } else { summary }
 }
 
 /// Returns content under one of a few keys. `sequence` makes it different each time.

@@ -11,7 +11,9 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 use isthmus_federation::{
-    Refusal, join,
+    Refusal,
+    batch::Pending,
+    join,
     log_check::{LogCheck, Owner},
     raft::{
         self,
@@ -20,7 +22,7 @@ use isthmus_federation::{
         snapshot_transfer::IncomingSnapshot,
         state_machine::{StateEvent, StateMachine},
     },
-    state::{Change, Command, CommandResponse, Generation, version_of},
+    state::{Change, Command, CommandResponse, Generation},
     store::{Ingested, StatementStore},
 };
 use isthmus_wire::{
@@ -72,8 +74,8 @@ pub struct Member {
     pub sessions: Arc<Sessions>,
     /// The members and statements that it knows.
     pub store: StatementStore,
-    /// Published statements that are not in the log yet, by key.
-    pub pending_statements: Mutex<BTreeMap<String, SignedStatement>>,
+    /// Published statements that are not in the log yet.
+    pub pending_statements: Mutex<Pending>,
     /// For [`Bug::StaleStatementsShown`]: old statements to show to the watcher.
     pub stale_statements: Mutex<Vec<SignedStatement>>,
     /// The replicated state.
@@ -174,14 +176,14 @@ impl Member {
                 StateEvent::Changed(Change::Member(record)) => self.store.update_member(MESH, record),
                 StateEvent::Changed(Change::Token(_)) => {}
                 StateEvent::Changed(Change::Statement(statement)) => {
-                    self.pending_statements.lock().retain(|_, waiting| *waiting != statement);
+                    self.pending_statements.lock().remove(&statement);
                     self.store.ingest(&statement);
                 }
             }
         }
     }
 
-    /// Publishes a statement: sends it to all connected members at once, and writes it to the log with the next batch.
+    /// Publishes a statement: sends it to all connected members at once, and keeps it for the log.
     pub fn publish(&self, statement: &SignedStatement) {
         if self.store.ingest(statement) == Ingested::Applied {
             for record in self.store.members() {
@@ -194,11 +196,13 @@ impl Member {
             }
         }
         if !self.state_machine.with_state(|state| state.contains(statement)) {
-            let mut pending = self.pending_statements.lock();
-            if pending.get(&statement.key).is_none_or(|older| version_of(older) < version_of(statement)) {
-                pending.insert(statement.key.clone(), statement.clone());
-            }
+            self.pending_statements.lock().insert(statement);
         }
+    }
+
+    /// Returns true if the pending statements have to be written to the log now.
+    pub fn has_due_statements(&self) -> bool {
+        self.state_machine.with_state(|log| self.pending_statements.lock().is_due(log, self.cluster()))
     }
 
     /// Stores a statement that another member sent.

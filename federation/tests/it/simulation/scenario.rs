@@ -18,6 +18,7 @@ use crate::simulation::{
     member::Member,
     mesh::SimulatedMesh,
     network::{Endpoint, HEALTHY},
+    repair,
     types::{now, sleep_ms, spawn, take_panic},
 };
 
@@ -33,13 +34,22 @@ pub struct Scenario {
     pub faults: Faults,
     /// True if one member is byzantine.
     pub byzantine: bool,
+    /// True if endpoints change and members repair each other. Otherwise the log alone has to bring what a member misses.
+    pub repair: bool,
     /// A bug to inject.
     pub bug: Option<Bug>,
 }
 
 /// All faults and one byzantine member.
 pub const DEFAULT_SCENARIO: Scenario =
-    Scenario { faults: Faults { max_pause_ms: 700, reinstalls: true }, byzantine: true, bug: None };
+    Scenario { faults: Faults { max_pause_ms: 700, reinstalls: true }, byzantine: true, repair: false, bug: None };
+
+impl Scenario {
+    /// Returns the default scenario, with repair for every odd seed.
+    pub fn of_seed(seed: u64) -> Self {
+        Self { repair: !seed.is_multiple_of(2), ..DEFAULT_SCENARIO }
+    }
+}
 
 /// The result of a run.
 pub struct Outcome {
@@ -78,8 +88,11 @@ async fn simulate(mesh: &Arc<SimulatedMesh>, scenario: Scenario) {
     }
     let watchers: Vec<_> = mesh.clusters.iter().map(|_| Arc::new(Mutex::new(WatcherState::new()))).collect();
     for (at, watcher) in watchers.iter().enumerate() {
-        spawn(control::publish_statements(Arc::clone(mesh), at));
+        spawn(control::publish_statements(Arc::clone(mesh), at, scenario.repair));
         spawn(control::watch(Arc::clone(mesh), at, Arc::clone(watcher)));
+        if scenario.repair {
+            spawn(repair::run(Arc::clone(mesh), at));
+        }
     }
     spawn(Arc::clone(mesh).restart_members());
     spawn(faults::inject(Arc::clone(mesh), scenario.faults));
@@ -149,18 +162,17 @@ fn has_converged(mesh: &SimulatedMesh, watchers: &[Arc<Mutex<WatcherState>>]) ->
     let Some((_, first)) = members.first() else { return false };
     let state = first.state_machine.with_state(Clone::clone);
     let applied = |member: &Member| member.metrics().last_applied;
+    let latest: Vec<_> = active.iter().flat_map(|at| active_statements(mesh, *at)).collect();
     faults::is_stable(mesh)
         && members.len() == active.len()
         && members.iter().all(|(at, member)| {
             member.is_up()
                 && mesh.clusters[*at].control.lock().has_published_to(member)
                 && applied(member) == applied(first)
-                && member.pending_statements.lock().is_empty()
+                && !member.has_due_statements()
                 && member.state_machine.with_state(|other| *other == state)
                 && watchers[*at].lock().revision == member.store.revision()
-                && active_statements(mesh, *at)
-                    .iter()
-                    .all(|latest| state.active_statements().any(|known| known == *latest))
+                && latest.iter().all(|one| member.store.statement(&one.cluster, &one.key).as_ref() == Some(one))
                 && control::snapshot(&member.store) == watchers[*at].lock().snapshot()
         })
 }

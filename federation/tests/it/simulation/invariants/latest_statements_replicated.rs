@@ -1,8 +1,10 @@
-//! In the end every member has the latest statements of each cluster, in its log and in its store. This also holds for
-//! a reinstalled cluster, whatever version its old key had reached.
+//! In the end every member has the latest statements of each cluster in its store. Its log has them too, except that a
+//! summary may be an earlier one if the log has nothing later of its cluster. This also holds for a reinstalled cluster,
+//! whatever version its old key had reached.
 //!
 //! Source: docs/architecture/decisions.md, 11 and 12.
 
+use isthmus_federation::state::version_of;
 use isthmus_wire::federation::SignedStatement;
 
 use crate::simulation::checker::{Invariant, TraceEvent};
@@ -21,7 +23,11 @@ impl Invariant for LatestStatementsReplicated {
         for member in *members {
             let known: Vec<SignedStatement> = member.state.active_statements().collect();
             for latest in *statements {
-                if !known.contains(latest) || !member.store.statements.contains(latest) {
+                let may_wait = latest.key.starts_with("summary/")
+                    && version_of(latest) > member.state.highest_version(&latest.cluster)
+                    && known.iter().any(|logged| logged.cluster == latest.cluster && logged.key == latest.key);
+                let is_logged = known.contains(latest) || may_wait;
+                if !is_logged || !member.store.statements.contains(latest) {
                     let SignedStatement { cluster, key, epoch, number, .. } = latest;
                     return Err(format!("{} lacks the latest {cluster}/{key} {epoch}.{number}", member.cluster));
                 }
