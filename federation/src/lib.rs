@@ -17,9 +17,10 @@
 //! | [`session`] | One stream between two members, opened by either side |
 //! | `dialer` | Connects to another member, over TCP or QUIC |
 //! | `address_hints` | Addresses of moved clusters, from an operator or a token |
+//! | `membership` | Decides who is a member, from the log and from what is known ahead of it: pure |
 //! | [`store`], [`watcher`] | What this member knows now, and the history that watchers resume from |
 //! | [`repair`] | Anti-entropy: two members compare their states, and fetch what they lack |
-//! | [`batch`] | Chooses the statements of a log entry |
+//! | [`batch`] | Decides which statements go into the log, and when |
 //! | [`voters`] | Decides which members vote |
 //! | [`token`], [`join`] | Join tokens, and how a cluster joins |
 //! | [`member`] | The running member and its background tasks |
@@ -41,6 +42,7 @@ pub mod grpc;
 pub mod join;
 pub mod log_check;
 pub mod member;
+mod membership;
 pub mod metrics;
 pub mod problems;
 pub mod raft;

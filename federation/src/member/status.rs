@@ -6,7 +6,7 @@ use isthmus_wire::federation::FederationStatus;
 use openraft::Membership;
 
 use super::{Member, raft_metrics};
-use crate::{error::Refusal, raft::Node, state::version_of};
+use crate::{error::Refusal, raft::Node};
 
 /// The voters of one set: cluster, and true if it is reachable.
 type VoterSet = Vec<(String, bool)>;
@@ -99,20 +99,13 @@ impl Member {
             joint_consensus: sets.len() > 1,
             expelled: self.is_copy()
                 || self.check_not_dismissed().is_err()
-                || self.store.member(self.cluster()).is_some_and(|record| record.ejected),
+                || self.store.membership().is_ejected(self.cluster()),
         }
     }
 
     /// Returns the version up to which all statements of the local cluster are in the log.
     fn committed_version(&self) -> Version {
-        let latest = self
-            .state_machine()
-            .map(|machine| machine.with_state(|state| state.highest_version(self.cluster())))
-            .unwrap_or_default();
-        let pending = self.pending_statements.lock();
-        let first_pending = pending.values().filter(|waiting| waiting.cluster == self.cluster()).map(version_of).min();
-        let before = |version: Version| Version { number: version.number.saturating_sub(1), ..version };
-        first_pending.map_or(latest, |pending| before(pending).min(latest))
+        self.with_state(|log| self.pending_statements.lock().committed_version(log, self.cluster())).unwrap_or_default()
     }
 
     fn replicated_version(&self, committed: Version) -> Version {
