@@ -52,6 +52,8 @@ class Mesh:
         self.emulates_wan = emulates_wan
         self.gateways = ["gateway", "gateway-2"] if emulates_wan else ["gateway"]
         self.plan: dict[str, Json] = {}
+        # The clusters whose processes a step may stop, and which may become the primary of a database.
+        self.targets = list(CLUSTERS)
 
     async def isthmus(self, *arguments: str) -> str:
         """Runs a command, and returns its standard output."""

@@ -1,90 +1,83 @@
-"""Follows the memory of the mesh's processes during a run, and finds the roles whose memory keeps growing."""
+"""Follows the memory of one cluster's processes during a run, and finds those whose memory keeps growing."""
 
 import contextlib
 import json
 import statistics
 import time
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from local_mesh import Mesh
+from local_mesh import Failed, Mesh
 
-ROLES = ("control", "federation", "gateway", "sidecar")
-# The run is divided into so many periods.
+# The table divides the run into so many periods.
 PERIODS = 6
 # Buffers and histories fill during the first minutes, so a shorter run cannot tell a leak from its start.
 SHORTEST_RUN_SECONDS = 30 * 60
-# The last third of a run may need so many times the memory of the middle third.
-ALLOWED_GROWTH = 1.15
+# The last third of a run may need so many times the memory of the middle third, and this much more.
+ALLOWED_GROWTH = 1.1
+ALLOWED_MEBIBYTES = 1
 
 
 @dataclass(frozen=True)
 class Sample:
-    """The memory of one process after a step."""
+    """The memory of a process after a step."""
 
     seconds: float
-    role: str
-    # Steps restart processes, which hides a leak. So a process is also compared with younger ones.
-    age_seconds: float
+    pid: int
     mebibytes: float
 
 
 class Memory:
-    def __init__(self, mesh: Mesh) -> None:
+    def __init__(self, mesh: Mesh, cluster: str) -> None:
         self.mesh = mesh
+        self.cluster = cluster
         self.began = time.monotonic()
-        self.first_seen: dict[int, float] = {}
-        self.samples: list[Sample] = []
+        self.seconds = 0.0
+        self.samples: dict[str, list[Sample]] = defaultdict(list)
 
     async def sample(self) -> None:
-        status = json.loads(await self.mesh.isthmus("status", "-o", "json"))
-        seconds = time.monotonic() - self.began
-        for cluster in status["clusters"]:
-            for process in cluster["processes"]:
-                role = next((role for role in ROLES if role in process["name"]), None)
-                pid = process["pid"]
-                if role is None or pid is None:
-                    continue
-                age = seconds - self.first_seen.setdefault(pid, seconds)
-                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                    self.samples.append(Sample(seconds, role, age, anonymous_mebibytes(pid)))
-
-    def is_long(self) -> bool:
-        return bool(self.samples) and self.samples[-1].seconds >= SHORTEST_RUN_SECONDS
+        self.seconds = time.monotonic() - self.began
+        # The checks of the history report a status that fails.
+        with contextlib.suppress(Failed):
+            status = json.loads(await self.mesh.isthmus("status", "-o", "json"))
+            processes = next(one["processes"] for one in status["clusters"] if one["name"] == self.cluster)
+            for process in processes:
+                mebibytes = anonymous_mebibytes(process["pid"])
+                if mebibytes is not None:
+                    self.samples[process["name"]].append(Sample(self.seconds, process["pid"], mebibytes))
 
     def table(self) -> Iterator[str]:
-        """Yields the median and the largest memory of a process for each role, by the time of the run and by age."""
-        yield from self.rows("MiB by minute of the run", lambda sample: sample.seconds)
-        yield from self.rows("MiB by age in minutes", lambda sample: sample.age_seconds)
-
-    def rows(self, title: str, time_of: Callable[[Sample], float]) -> Iterator[str]:
-        length = max(map(time_of, self.samples)) / PERIODS
+        """Yields the median memory of each process in each period of the run."""
+        length = self.seconds / PERIODS
         starts = [period * length for period in range(PERIODS)]
-        yield f"{title:26}" + "".join(f"{f'from {start / 60:.0f}':>14}" for start in starts)
-        for role in ROLES:
-            samples = [one for one in self.samples if one.role == role]
-            periods = [[one.mebibytes for one in samples if start <= time_of(one) <= start + length] for start in starts]
-            yield f"{role:26}" + "".join(f"{median_and_largest(values):>14}" for values in periods)
+        yield f"{'MiB from minute':28}" + "".join(f"{start / 60:8.0f}" for start in starts)
+        for name in self.samples:
+            yield f"{name:28}" + "".join(f"{self.median(name, start, start + length):8.1f}" for start in starts)
 
     def violations(self) -> Iterator[str]:
-        third = self.samples[-1].seconds / 3
-        for role in ROLES:
-            samples = [one for one in self.samples if one.role == role]
-            middle = statistics.median(one.mebibytes for one in samples if third <= one.seconds < 2 * third)
-            last = statistics.median(one.mebibytes for one in samples if one.seconds >= 2 * third)
-            if last > middle * ALLOWED_GROWTH:
-                yield f"the memory of a {role} keeps growing: {middle:.1f} MiB in the middle third, and {last:.1f} MiB in the last"
+        if self.seconds < SHORTEST_RUN_SECONDS:
+            yield f"the run took {self.seconds:.0f} s, and the check of memory needs {SHORTEST_RUN_SECONDS} s; raise --steps"
+            return
+        third = self.seconds / 3
+        for name, samples in self.samples.items():
+            middle = self.median(name, third, 2 * third)
+            last = self.median(name, 2 * third, self.seconds)
+            if len({sample.pid for sample in samples}) > 1:
+                yield f"{name} of {self.cluster} has restarted, although no step stops it"
+            elif last > middle * ALLOWED_GROWTH + ALLOWED_MEBIBYTES:
+                yield f"{name} keeps growing: it has {middle:.1f} MiB in the middle third of the run, and {last:.1f} in the last"
+
+    def median(self, name: str, start: float, end: float) -> float:
+        values = [sample.mebibytes for sample in self.samples[name] if start <= sample.seconds <= end]
+        return statistics.median(values) if values else float("nan")
 
 
-def anonymous_mebibytes(pid: int) -> float:
-    """Returns the resident memory that belongs to the process alone."""
-    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        if line.startswith("RssAnon:"):
-            return int(line.split()[1]) / 1024
-    # A process that has ended has a status without memory until its parent collects it.
-    raise ProcessLookupError(pid)
-
-
-def median_and_largest(values: list[float]) -> str:
-    return f"{statistics.median(values):.1f}, {max(values):.1f}" if values else "-"
+def anonymous_mebibytes(pid: int | None) -> float | None:
+    """Returns the resident memory that belongs to a process alone, or None if the process has ended."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        for line in Path(f"/proc/{pid}/status").read_text().splitlines():
+            if line.startswith("RssAnon:"):
+                return int(line.split()[1]) / 1024
+    return None

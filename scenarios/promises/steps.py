@@ -66,7 +66,7 @@ class Steps:
         await self.mesh.isthmus("cluster", "start", lost)
 
     async def rebuild_a_cluster(self) -> None:
-        lost = self.dice.choice(CLUSTERS)
+        lost = self.dice.choice(self.mesh.targets)
         await self.lose(lost)
         await self.mesh.take_over(lost)
         # Its manifests do not have the policy of residency, so the mesh must have kept that.
@@ -116,7 +116,7 @@ class Steps:
 
     async def fault(self) -> None:
         """Pauses or kills one process, or all gateways. Without its gateways, a cluster is cut off."""
-        cluster = self.dice.choice(CLUSTERS)
+        cluster = self.dice.choice(self.mesh.targets)
         processes = self.dice.choice([["control"], ["federation"], self.mesh.gateways, [self.mesh.sidecar(cluster, "reviews")]])
         self.disturbed.add(cluster)
         seconds = self.dice.uniform(1, 6)
@@ -149,7 +149,7 @@ class Steps:
                 await eventually(f"the forced switchover to {to}", lambda: self.switch(database, to, "--force"))
 
     def standby_of(self, database: Service) -> str:
-        return self.dice.choice([cluster for cluster in CLUSTERS if cluster != database.primary()])
+        return self.dice.choice([cluster for cluster in self.mesh.targets if cluster != database.primary()])
 
     async def switch(self, database: Service, to: str, *options: str) -> None:
         file = shlex.quote(str(database.primary_file))

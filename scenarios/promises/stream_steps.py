@@ -96,7 +96,7 @@ class StreamSteps:
     async def streams(self, fault: str) -> AsyncIterator[str]:
         """Keeps streams of every kind open, and yields the cluster at one of their ends."""
         self.client = self.dice.choice([WEST, EUROPE])
-        cluster = self.dice.choice([EAST, self.client])
+        cluster = self.dice.choice([end for end in (EAST, self.client) if end in self.mesh.targets])
         kinds = [Kind(service, is_upload, pace) for service in self.services for is_upload in (False, True) for pace in Pace]
         # A crowd takes too long for the short run, which has no emulated links.
         if self.mesh.emulates_wan and self.dice.random() < 0.5:
