@@ -29,10 +29,26 @@ pub async fn stream_events(
 /// As [`stream_events`]. If `parts_for` names the watcher's cluster, snapshots come in parts.
 pub(crate) async fn stream(
     store: &StatementStore,
+    revision: u64,
+    history: String,
+    parts_for: Option<String>,
+    events_out: mpsc::Sender<WatchEvent>,
+) {
+    tokio::select! {
+        biased;
+        () = send_events(store, revision, history, parts_for, &events_out) => {}
+        // After a takeover or a restore, the store of the earlier member has no further event whose sending could fail.
+        // This task would keep that member in memory, and its deleted log on the disk.
+        () = events_out.closed() => {}
+    }
+}
+
+async fn send_events(
+    store: &StatementStore,
     mut revision: u64,
     mut history: String,
     parts_for: Option<String>,
-    events_out: mpsc::Sender<WatchEvent>,
+    events_out: &mpsc::Sender<WatchEvent>,
 ) {
     loop {
         let (missed, mut events) = store.subscribe(revision, &history);
@@ -83,6 +99,16 @@ mod tests {
     use isthmus_wire::federation::{MemberRecord, SignedStatement};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_stream_of_a_silent_store_ends_with_its_watcher() {
+        let (sender, mut events) = mpsc::channel(8);
+        let stream =
+            tokio::spawn(async move { stream_events(&StatementStore::default(), 0, String::new(), sender).await });
+        events.recv().await.unwrap();
+        drop(events);
+        tokio::time::timeout(Duration::from_secs(1), stream).await.unwrap().unwrap();
+    }
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_wait_for_each_other_and_hold_up_no_statement() {
