@@ -10,8 +10,10 @@
 //! begins with a list. All objects have an owner reference, so uninstalling the mesh deletes them.
 
 mod active_namespaces;
+mod existing;
 mod exported_metadata;
 mod manifest;
+mod mirror;
 mod objects;
 mod proxy_services;
 mod queue;

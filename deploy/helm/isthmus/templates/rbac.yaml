@@ -113,7 +113,7 @@ rules:
   # ServiceImports for the services that other clusters export. An apply that creates an object also needs `create`.
   - apiGroups: [multicluster.x-k8s.io]
     resources: [serviceimports]
-    verbs: [list, create, patch, delete]
+    verbs: [list, watch, create, patch, delete]
   # The EndpointSlices of these ServiceImports. The admission policy isthmus-endpointslices allows no others.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -199,7 +199,7 @@ rules:
   # The Services through which pods reach the cluster proxy. After it is turned off, control still has to delete them.
   - apiGroups: [""]
     resources: [services]
-    verbs: [list, create, patch, delete]
+    verbs: [list, watch, create, patch, delete]
   # The active cluster of each single-active service, and the copies of the operators' policies.
   - apiGroups: [""]
     resources: [configmaps]

@@ -1,14 +1,20 @@
-//! An API server in memory for the tests. It lists, applies and deletes objects, and its watches never report anything.
+//! An API server in memory for the tests. It lists, watches, applies and deletes objects.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     time::Duration,
 };
 
+use futures_util::stream;
 use http::{Method, Request, Response};
+use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::body::{Bytes, Frame};
 use kube::{Client, client::Body};
 use serde_json::{Value, json};
 use tokio::sync::watch;
+
+type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 
 /// What the server has, and what it was asked.
 #[derive(Debug, Default)]
@@ -17,6 +23,8 @@ pub(super) struct State {
     pub(super) objects: BTreeMap<String, Value>,
     /// Each request that writes, such as `PATCH serviceimports/shop/cart/status`.
     pub(super) writes: Vec<String>,
+    /// The number of lists that the server has answered.
+    pub(super) lists: usize,
     /// Writes are refused for the objects whose keys begin with one of these texts.
     pub(super) full: BTreeSet<String>,
     /// The version in which ServiceImports are served, and its schema.
@@ -40,7 +48,9 @@ impl State {
             return failure(404, "the version is not served");
         }
         if method == Method::GET {
-            return (200, self.read(path.rsplit('/').next().unwrap()));
+            let found = self.read(path.rsplit('/').next().unwrap());
+            self.lists += usize::from(found["kind"] == "List");
+            return (200, found);
         }
         let parts: Vec<_> = path.split_once("/namespaces/").unwrap().1.split('/').collect();
         let key = format!("{}/{}/{}", parts[1], parts[0], parts[2]);
@@ -84,6 +94,15 @@ impl State {
     }
 }
 
+/// Returns the lines of a watch for the objects whose keys begin with `prefix`.
+fn events_between(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>, prefix: &str) -> String {
+    let deleted = before.iter().filter(|(key, _)| !after.contains_key(*key)).map(|entry| ("DELETED", entry));
+    let changed =
+        after.iter().filter(|(key, object)| before.get(*key) != Some(object)).map(|entry| ("MODIFIED", entry));
+    let of_kind = deleted.chain(changed).filter(|(_, (key, _))| key.starts_with(prefix));
+    of_kind.map(|(kind, (_, object))| json!({ "type": kind, "object": object }).to_string() + "\n").collect()
+}
+
 fn failure(code: u16, message: &str) -> (u16, Value) {
     (code, json!({ "apiVersion": "v1", "kind": "Status", "status": "Failure", "code": code, "message": message }))
 }
@@ -103,15 +122,32 @@ impl MockApiServer {
         Client::new(tower::service_fn(move |request| server.clone().serve(request)), "default")
     }
 
-    async fn serve(self, request: Request<Body>) -> Result<Response<Body>, http::Error> {
+    async fn serve(self, request: Request<Body>) -> Result<Response<ResponseBody>, http::Error> {
         let (head, body) = request.into_parts();
         if head.uri.query().is_some_and(|query| query.contains("watch=true")) {
-            std::future::pending::<()>().await;
+            return Ok(Response::new(self.watch(head.uri.path().rsplit('/').next().unwrap())));
         }
         let body = body.collect_bytes().await.unwrap();
         let mut response = failure(500, "no response");
         self.0.send_modify(|state| response = state.respond(&head.method, head.uri.path(), &body));
-        Response::builder().status(response.0).body(Body::from(response.1.to_string().into_bytes()))
+        Response::builder().status(response.0).body(Full::from(response.1.to_string()).boxed_unsync())
+    }
+
+    /// Returns an event for each later change of the objects of a kind. The tests change nothing between a list and its watch.
+    fn watch(&self, plural: &str) -> ResponseBody {
+        let prefix = format!("{plural}/");
+        let mut states = self.0.subscribe();
+        let known = states.borrow_and_update().objects.clone();
+        let frames = stream::unfold((states, known), move |(mut states, known)| {
+            let prefix = prefix.clone();
+            async move {
+                states.changed().await.ok()?;
+                let latest = states.borrow_and_update().objects.clone();
+                let frame = Frame::data(Bytes::from(events_between(&known, &latest, &prefix)));
+                Some((Ok::<_, Infallible>(frame), (states, latest)))
+            }
+        });
+        StreamBody::new(frames).boxed_unsync()
     }
 
     /// Waits until the state is as a test expects it.

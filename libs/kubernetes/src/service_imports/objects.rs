@@ -69,8 +69,8 @@ pub(super) struct Desired {
     pub(super) proxy_problem: Option<Arc<String>>,
 }
 
-/// The `resourceVersion` of each object of an import, as a list has found them.
-#[derive(Default)]
+/// The `resourceVersion` of each object of an import, as the watches have shown them.
+#[derive(Clone, Default)]
 pub(super) struct Listed {
     pub(super) import: Option<String>,
     pub(super) slices: BTreeMap<String, String>,
@@ -104,7 +104,7 @@ impl Written {
     }
 
     /// Forgets the content of the objects that others have changed, created or deleted. Returns true if there are any. A
-    /// list that is older than a write only causes another write, which changes nothing.
+    /// watch that is behind a write only causes another write, which changes nothing.
     pub(super) fn compare(&mut self, listed: Listed) -> bool {
         let mut differs = self.import.as_ref().map(|stamp| &stamp.version) != listed.import.as_ref();
         if differs {

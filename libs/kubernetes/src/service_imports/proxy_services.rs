@@ -1,7 +1,7 @@
 //! Keeps the Services of the cluster proxy: one for each import with a ClusterSet IP, and one for each remote pod with a
 //! hostname. Each selects the proxy's pods, and each of its ports leads to a listener of its own.
 //!
-//! While the proxy is off, the Services that remain are deleted. If there are none, one list is the only request.
+//! While the proxy is off, the Services that remain are deleted. If there are none, the watch ends after its list.
 
 mod listener_ports;
 mod manifest;
@@ -12,6 +12,7 @@ use std::{pin::pin, sync::Arc};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use isthmus_config::compile::Imports;
 use isthmus_mesh::model::cluster_proxy::NAME_LABEL;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, Client, core::DynamicObject};
 use serde_json::Value;
 use tokio::{sync::watch, time::Instant};
@@ -23,10 +24,14 @@ use self::{
 };
 use super::{
     Settings,
+    mirror::{self, Mirror},
     queue::sleep_until,
-    request::{self, Failure, FailureLog},
+    request::{self, FailureLog},
 };
-use crate::{Kind, owner_reference};
+use crate::Kind;
+
+/// The Services that exist, each with the time of its creation.
+type Services = Mirror<(Option<Time>, Listed)>;
 
 /// Writes the Services until `imports` is closed. `problems` gets what the conditions of the imports have to say.
 pub(super) async fn run(
@@ -36,16 +41,24 @@ pub(super) async fn run(
     problems: &watch::Sender<Problems>,
 ) {
     let api = Api::namespaced_with(client.clone(), &settings.system_namespace, &Kind::Service.api_resource("v1"));
-    let mut listings = pin!(request::resync(|| list(client, &api)));
-    let Some((mut owner, listed)) = listings.next().await else { return };
-    if settings.cluster_proxy.is_none() && listed.is_empty() {
+    let mut events = Box::pin(mirror::events(api.clone(), "the cluster proxy's Services", NAME_LABEL));
+    let mut services = Services::new();
+    while !services.is_listed() {
+        let Some(event) = events.next().await else { return };
+        services.on_event(event, parse);
+    }
+    if settings.cluster_proxy.is_none() && services.values().next().is_none() {
+        drop(events);
         return std::future::pending().await;
     }
+    let mut resyncs = pin!(request::resyncs(client));
+    let Some(mut owner) = resyncs.next().await else { return };
     // The Services are adopted once the imports are known, because those that no import needs are deleted.
     let Some(first) = imports.wait_for(Option::is_some).await.ok().and_then(|first| first.clone()) else { return };
     let mut plan = Plan::new(settings);
     plan.follow(first, Instant::now());
-    plan.on_listed(listed, Instant::now());
+    plan.on_listed(oldest_first(&services), Instant::now());
+    let mut is_touched = false;
     let mut jobs = FuturesUnordered::new();
     let mut log = FailureLog::default();
     loop {
@@ -62,11 +75,18 @@ pub(super) async fn run(
                     plan.follow(latest, Instant::now());
                 }
             }
-            Some((latest_owner, listed)) = listings.next() => {
+            Some(event) = events.next() => {
+                services.on_event(event, parse);
+                is_touched = true;
+            }
+            Some(latest_owner) = resyncs.next() => {
                 owner = latest_owner;
-                plan.on_listed(listed, Instant::now());
+                if std::mem::take(&mut is_touched) || plan.has_something_to_expire() {
+                    plan.on_listed(oldest_first(&services), Instant::now());
+                }
             }
             Some((job, outcome)) = jobs.next() => {
+                is_touched = true;
                 if let Outcome::Failed(reason) = &outcome && log.admits(reason, Instant::now()) {
                     tracing::warn!(reason, "a Service of the cluster proxy could not be written; retrying");
                 }
@@ -77,12 +97,14 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the owner reference for the Services, and the Services that exist.
-async fn list(client: &Client, api: &Api<DynamicObject>) -> Result<(Option<Value>, Vec<Listed>), Failure> {
-    let owner = request::send("the owner of the cluster proxy's Services", owner_reference::find(client)).await?;
-    let mut services = request::list(api, "the cluster proxy's Services", NAME_LABEL).await?;
-    services.sort_by_key(|service| service.metadata.creation_timestamp.clone());
-    Ok((owner, services.iter().map(Listed::parse).collect()))
+fn parse(service: &DynamicObject) -> Option<(Option<Time>, Listed)> {
+    Some((service.metadata.creation_timestamp.clone(), Listed::parse(service)))
+}
+
+fn oldest_first(services: &Services) -> Vec<Listed> {
+    let mut services: Vec<_> = services.values().collect();
+    services.sort_by_key(|(created, _)| created.clone());
+    services.into_iter().map(|(_, listed)| listed.clone()).collect()
 }
 
 async fn write(api: &Api<DynamicObject>, job: Job, owner: Option<Value>) -> (Job, Outcome) {

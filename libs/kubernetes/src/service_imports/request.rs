@@ -1,28 +1,26 @@
 //! The requests of the writers: each has a time limit, and its failure says what was refused and why.
 
-use std::{fmt::Debug, time::Duration};
+use std::time::Duration;
 
 use futures_util::{Stream, stream};
 use isthmus_runtime::{errors::root_cause, logs::OnChange};
 use kube::{
-    Api,
-    api::{DeleteParams, ListParams, Patch, PatchParams},
+    Api, Client,
+    api::{DeleteParams, Patch, PatchParams},
     core::DynamicObject,
 };
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::{reconcile::Schedule, shared_secret::FIELD_MANAGER};
+use crate::{owner_reference, reconcile::Schedule, shared_secret::FIELD_MANAGER};
 
 /// The label of the objects that the writers manage. Its value is the field manager.
 pub(super) const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
-/// Interval of the lists, which find the objects that others have changed or deleted.
+/// How often the objects that have changed are compared with what was written. A repair at each event would race with a
+/// controller that writes the same objects.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// A request is abandoned after this time. An admission webhook has 10 s by default, and its error says more.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// The objects in one page of a list.
-const PAGE_SIZE: u32 = 500;
 
 /// A request that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -77,47 +75,20 @@ pub(super) async fn delete(api: &Api<DynamicObject>, what: &str, name: &str) -> 
     }
 }
 
-/// Lists the objects that a label selector matches, page by page.
-pub(super) async fn list<K>(api: &Api<K>, what: &str, selector: &str) -> Result<Vec<K>, Failure>
-where
-    K: Clone + Debug + DeserializeOwned,
-{
-    let mut params = ListParams::default().labels(selector).limit(PAGE_SIZE);
-    let mut objects = vec![];
-    loop {
-        let page = send(what, api.list(&params)).await?;
-        objects.extend(page.items);
-        match page.metadata.continue_ {
-            Some(token) if !token.is_empty() => params = params.continue_token(&token),
-            _ => return Ok(objects),
-        }
-    }
-}
-
-/// A list of thousands of objects takes seconds, and the pause after it is this many times as long. So what the lists cost
-/// control and the API server in an hour does not grow with the number of imports.
-const PAUSE_FACTOR: u32 = 200;
-/// The longest pause, and so the longest time for which an object stays as somebody else has changed it.
-const MAX_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
-
-/// Returns a result of `list` at once, and then at each resync. A failure is logged, and the list is repeated.
-pub(super) fn resync<T, F>(list: impl Fn() -> F) -> impl Stream<Item = T>
-where
-    F: Future<Output = Result<T, Failure>>,
-{
+/// Returns the owner reference for the objects at once, and then at each resync. A failure is logged, and the request is
+/// repeated.
+pub(super) fn resyncs(client: &Client) -> impl Stream<Item = Option<Value>> {
     let schedule = Schedule::new(RESYNC_INTERVAL, (Duration::from_millis(500), RESYNC_INTERVAL));
-    stream::unfold((list, schedule, Duration::ZERO), |(list, mut schedule, mut delay)| async move {
+    stream::unfold((schedule, Duration::ZERO), move |(mut schedule, mut delay)| async move {
         loop {
             tokio::time::sleep(delay).await;
-            let began = Instant::now();
-            let listed = list().await;
-            let result = listed.as_ref().map(|_| ()).map_err(Failure::to_string);
+            let owner = send("the owner of the objects of imports", owner_reference::find(client)).await;
+            let result = owner.as_ref().map(|_| ()).map_err(Failure::to_string);
             delay = schedule.delay_after(result, |reason| {
-                tracing::warn!(reason, "the objects of imports could not be listed; retrying");
+                tracing::warn!(reason, "the owner of the objects of imports could not be read; retrying");
             });
-            if let Ok(listed) = listed {
-                delay = delay.max((began.elapsed() * PAUSE_FACTOR).min(MAX_RESYNC_INTERVAL));
-                return Some((listed, (list, schedule, delay)));
+            if let Ok(owner) = owner {
+                return Some((owner, (schedule, delay)));
             }
         }
     })

@@ -108,6 +108,20 @@ async fn objects_that_others_delete_or_change_are_written_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_service_of_the_proxy_that_others_delete_is_written_again_without_a_list() {
+    let server = MockApiServer::new();
+    let _replica = Replica::lead(&server, Some(10), Some(imports([("shop/cart", cluster_set_ip())])));
+    let mut seen = 0;
+    server.settle(&mut seen).await;
+    let lists = server.0.borrow().lists;
+    assert!(server.settle(&mut seen).await.is_empty());
+    server.0.send_modify(|state| state.objects.retain(|key, _| !key.starts_with("services/")));
+    let writes = server.settle(&mut seen).await;
+    assert!(matches!(&writes[..], [one] if one.starts_with("PATCH services/")), "{writes:?}");
+    assert_eq!(server.0.borrow().lists, lists);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_older_crd_gets_the_fields_that_it_has() {
     let server = MockApiServer::new();
     server.0.send_modify(|state| {

@@ -1,5 +1,5 @@
 //! Keeps the ServiceImports and their EndpointSlices as the imports demand. An import is looked at when it changes, when
-//! its namespace is created, and when a list shows that others have touched its objects.
+//! its namespace is created, and when a watch shows that others have touched its objects.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc};
 
@@ -10,7 +10,7 @@ use isthmus_runtime::errors::root_cause;
 use k8s_openapi::api::{core::v1::Namespace, discovery::v1::EndpointSlice};
 use kube::{
     Api,
-    core::{DynamicObject, ObjectMeta, PartialObjectMeta},
+    core::{DynamicObject, PartialObjectMeta},
     runtime::{WatchStreamExt, watcher},
 };
 use serde_json::Value;
@@ -18,15 +18,15 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{
     active_namespaces::ActiveNamespaces,
-    objects::{Desired, Destination, Listed, Written},
+    existing::Existing,
+    mirror,
+    objects::{Desired, Destination, Written},
     proxy_services::Problems,
     queue::{Priority, Queue, sleep_until},
     request::{self, Failure, FailureLog, MANAGED_BY_LABEL},
-    slices::SERVICE_NAME_LABEL,
 };
 use crate::{
     kind::SLICE_CONTROLLER,
-    owner_reference,
     shared_secret::FIELD_MANAGER,
     watch::{WatchBackoff, watch_config},
 };
@@ -39,7 +39,14 @@ pub(super) async fn run(
 ) {
     let namespaces = Api::<PartialObjectMeta<Namespace>>::all(destination.client.clone());
     let mut namespace_events = pin!(watcher(namespaces, watch_config()).backoff(WatchBackoff::default()));
-    let mut listings = pin!(request::resync(|| Listing::fetch(destination)));
+    let client = &destination.client;
+    let api = Api::<PartialObjectMeta<DynamicObject>>::all_with(client.clone(), &destination.import_resource());
+    let selector = format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}");
+    let mut import_events = pin!(mirror::events(api, "ServiceImports", &selector));
+    let api = Api::<PartialObjectMeta<EndpointSlice>>::all(client.clone());
+    let selector = format!("{}={SLICE_CONTROLLER}", slice::MANAGED_BY_LABEL);
+    let mut slice_events = pin!(mirror::events(api, "the EndpointSlices of imports", &selector));
+    let mut resyncs = pin!(request::resyncs(client));
     let mut jobs = FuturesUnordered::new();
     let mut writer = Writer::new();
     let mut log = FailureLog::default();
@@ -59,7 +66,9 @@ pub(super) async fn run(
                 // The watch of all kinds has the same error, and reports it.
                 Err(error) => tracing::debug!(reason = root_cause(&error), "the namespaces could not be watched"),
             },
-            Some(listing) = listings.next() => writer.on_listing(listing),
+            Some(event) = import_events.next() => writer.existing.on_import_event(event),
+            Some(event) = slice_events.next() => writer.existing.on_slice_event(event),
+            Some(owner) = resyncs.next(), if writer.existing.are_known() => writer.resync(owner),
             Some((job, result)) = jobs.next() => {
                 let now = Instant::now();
                 if let Err(failure) = &result && !failure.is_gone && log.admits(&failure.to_string(), now) {
@@ -70,42 +79,6 @@ pub(super) async fn run(
             () = sleep_until(retry_at) => {}
         }
     }
-}
-
-/// The objects of the mesh that exist.
-struct Listing {
-    owner: Option<Value>,
-    objects: BTreeMap<ServiceName, Listed>,
-}
-
-impl Listing {
-    async fn fetch(destination: &Destination) -> Result<Self, Failure> {
-        let client = &destination.client;
-        let owner = request::send("the owner of ServiceImports", owner_reference::find(client)).await?;
-        let api = Api::<PartialObjectMeta<DynamicObject>>::all_with(client.clone(), &destination.import_resource());
-        let imports = request::list(&api, "ServiceImports", &format!("{MANAGED_BY_LABEL}={FIELD_MANAGER}")).await?;
-        let api = Api::<PartialObjectMeta<EndpointSlice>>::all(client.clone());
-        let selector = format!("{}={SLICE_CONTROLLER}", slice::MANAGED_BY_LABEL);
-        let slices = request::list(&api, "EndpointSlices", &selector).await?;
-        let mut objects = BTreeMap::<_, Listed>::new();
-        for PartialObjectMeta { metadata, .. } in imports {
-            if let Some(import) = import_name(&metadata, metadata.name.as_ref()) {
-                objects.entry(import).or_default().import = metadata.resource_version;
-            }
-        }
-        for PartialObjectMeta { metadata, .. } in slices {
-            let label = metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_NAME_LABEL));
-            if let Some(import) = import_name(&metadata, label) {
-                objects.entry(import).or_default().slices.extend(metadata.name.zip(metadata.resource_version));
-            }
-        }
-        Ok(Self { owner, objects })
-    }
-}
-
-/// Returns `None` for a name that no import can have. The mesh has not written such an object, whatever its labels say.
-fn import_name(object: &ObjectMeta, name: Option<&String>) -> Option<ServiceName> {
-    ServiceName::new(object.namespace.as_ref()?, name?).ok()
 }
 
 /// The writes for one import. It has what is known about the objects until it is finished.
@@ -133,6 +106,8 @@ struct Writer {
     are_imports_known: bool,
     problems: Problems,
     namespaces: ActiveNamespaces,
+    existing: Existing,
+    /// True once `written` has the objects of earlier leaders.
     is_listed: bool,
     owner: Option<Value>,
     written: BTreeMap<ServiceName, Written>,
@@ -146,6 +121,7 @@ impl Writer {
             are_imports_known: false,
             problems: Problems::default(),
             namespaces: ActiveNamespaces::default(),
+            existing: Existing::new(),
             is_listed: false,
             owner: None,
             written: BTreeMap::new(),
@@ -179,17 +155,21 @@ impl Writer {
         }
     }
 
-    fn on_listing(&mut self, listing: Listing) {
-        let Listing { owner, mut objects } = listing;
+    /// Makes the imports due whose objects others have touched.
+    fn resync(&mut self, owner: Option<Value>) {
         self.owner = owner;
         self.is_listed = true;
-        // An import that is being written is compared at the next list.
-        for name in objects.keys().filter(|name| !self.queue.is_running(name)) {
-            self.written.entry(name.clone()).or_default();
-        }
-        for (name, written) in &mut self.written {
-            if written.compare(objects.remove(name).unwrap_or_default()) {
-                self.queue.add(name, Priority::Check);
+        for (name, listed) in self.existing.take_touched() {
+            // An import that is being written is touched again when its job ends.
+            if self.queue.is_running(&name) {
+                continue;
+            }
+            let mut written = self.written.remove(&name).unwrap_or_default();
+            if written.compare(listed) {
+                self.queue.add(&name, Priority::Check);
+            }
+            if !written.is_empty() {
+                self.written.insert(name, written);
             }
         }
     }
@@ -219,6 +199,8 @@ impl Writer {
             Ok(()) => self.queue.finish(&job.name),
             Err(_) => self.queue.fail(&job.name, now),
         }
+        // A watch that breaks never shows an object that is created and deleted before its next list.
+        self.existing.touch(job.name.clone());
         if !job.written.is_empty() {
             self.written.insert(job.name, job.written);
         }
@@ -239,7 +221,7 @@ mod tests {
         let mut writer = Writer::new();
         let all = ["a/cart", "shop/0", "shop/cart", "shop-2/cart"].map(|name| (name, cluster_set_ip()));
         writer.follow_imports(Some(imports(all)));
-        writer.on_listing(Listing { owner: None, objects: BTreeMap::new() });
+        writer.resync(None);
         writer.namespaces.on_event(Event::<Namespace>::InitDone);
         assert!(writer.next_job(now).is_none());
         let shop: Namespace = serde_json::from_value(json!({ "metadata": { "name": "shop", "uid": "1" } })).unwrap();

@@ -27,6 +27,11 @@ impl ListenerPorts {
         self.recent = in_use;
     }
 
+    /// Returns true if a number was not in use at the last list, and is not free yet.
+    pub(super) fn has_unused(&self) -> bool {
+        self.taken.len() > self.recent.len()
+    }
+
     /// Gives `listeners` exactly these ports. A port that has a number keeps it.
     ///
     /// # Errors

@@ -156,6 +156,12 @@ impl Plan {
         }
     }
 
+    /// Returns true if [`Self::on_listed`] has work although no Service has changed: a Service lingers, or the number of a
+    /// listener waits to become free.
+    pub(super) fn has_something_to_expire(&self) -> bool {
+        matches!(self.claims.first(), Some((Claim::Lingering(_), _))) || self.listener_ports.has_unused()
+    }
+
     /// Returns the next request. The caller must [`Self::finish`] it.
     pub(super) fn next_job(&mut self, now: Instant) -> Option<Job> {
         self.apply_limit();
