@@ -19,7 +19,7 @@ use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     persistent_map::PersistentMap,
     rollout::{Cause, ClusterReport, Inputs, Peer, ServiceReport, Status, Tracker, Verdict},
-    statement::Content,
+    statement::{Content, export_key},
 };
 
 /// The trackers of the services with a local Canary or Rollout. It is stored, and sent to the other replicas.
@@ -206,7 +206,7 @@ impl Rollouts {
     /// Puts the statuses into the exports among the statements of the local cluster.
     pub fn add_statuses(&self, contents: &mut Contents) {
         for (name, answer) in self.answers.iter() {
-            let key = format!("export/{name}");
+            let key = export_key(name);
             let Some(status) = &answer.status else { continue };
             let Some(Content::Export(export)) = contents.get(&key).map(AsRef::as_ref) else { continue };
             let mut export = export.clone();

@@ -17,7 +17,7 @@ use isthmus_mesh::{
     changed_keys::is_same,
     name::{ClusterName, MeshDomain, ServiceName},
     statement::{
-        Content, Heartbeat, Version,
+        Content, EXPORT_PREFIX, Heartbeat, Version,
         annex::Annex,
         content_index::service_of_key,
         extension::{Encoded, MAX_EXTENSION_SIZE},
@@ -459,7 +459,7 @@ fn encode(content: &Content, annex: Option<&Annex>) -> Encoded {
 /// before old ones end. Otherwise an importer would see a service without endpoints, and then wait and ramp up as after a
 /// failure.
 fn send_order(key: &str, is_in_force: bool) -> (Option<ServiceName>, u8) {
-    let rank = match (key.starts_with("export/"), is_in_force) {
+    let rank = match (key.starts_with(EXPORT_PREFIX), is_in_force) {
         (false, true) => 0,
         (true, _) => 1,
         (false, false) => 2,

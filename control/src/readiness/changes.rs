@@ -8,7 +8,7 @@ use isthmus_mesh::{
     failover::tiers::TierList,
     model::{Endpoints, Resource},
     name::ServiceName,
-    statement::content_index::service_of_key,
+    statement::{EXPORT_PREFIX, content_index::service_of_key},
 };
 
 use crate::{reconciler::RehearsalInputs, remote_clusters::RemoteClusters};
@@ -81,5 +81,5 @@ fn order(list: &TierList) -> impl Iterator<Item = impl PartialEq> {
 fn with_other_exporters<'a>(old: &'a RemoteClusters, new: &'a RemoteClusters) -> impl Iterator<Item = ServiceName> {
     let pairs = old.contents.values().zip(new.contents.values()).filter(|(old, new)| !Arc::ptr_eq(old, new));
     let added_or_removed = pairs.flat_map(|(old, new)| new.packed().changes_since(old.packed(), |_, _| true));
-    added_or_removed.filter(|(key, _)| key.starts_with("export/")).filter_map(|(key, _)| service_of_key(key))
+    added_or_removed.filter(|(key, _)| key.starts_with(EXPORT_PREFIX)).filter_map(|(key, _)| service_of_key(key))
 }

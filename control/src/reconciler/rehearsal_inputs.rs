@@ -9,7 +9,7 @@ use isthmus_config::{
 use isthmus_mesh::{
     model::Resource,
     name::{ClusterName, ServiceName},
-    statement::Consumers,
+    statement::{Consumers, export_key},
 };
 
 use super::Reconciler;
@@ -66,7 +66,7 @@ impl RehearsalInputs {
 
     /// Returns the other clusters that export a service, to whomever.
     pub(crate) fn exporters<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = &'a ClusterName> {
-        let key = format!("export/{service}");
+        let key = export_key(service);
         let exporting = self.remote.contents.iter().filter(move |(_, contents)| contents.contains_key(&key));
         exporting.map(|(cluster, _)| cluster)
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_mesh::{
     name::ClusterName,
-    statement::{Content, annex::Annex, content_index::ContentIndex, extension::Encoded},
+    statement::{Content, SUMMARY_PREFIX, annex::Annex, content_index::ContentIndex, extension::Encoded},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -50,7 +50,7 @@ impl Transfer {
             contents.insert(cluster.clone(), by_key);
         }
         // The pods in summaries come last, because all else decides where requests may go. Then the smallest come first.
-        all_extensions.sort_by_key(|(_, key, extension)| (key.starts_with("summary/"), extension.len()));
+        all_extensions.sort_by_key(|(_, key, extension)| (key.starts_with(SUMMARY_PREFIX), extension.len()));
         let mut extensions = ByStatement::new();
         let mut size = 0;
         for (cluster, key, extension) in all_extensions {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use isthmus_types::statement::{
-    Content, Version,
+    Content, SUMMARY_PREFIX, Version,
     lww_map::{self, LwwMap, Outcome},
 };
 use isthmus_wire::federation::{MemberRecord, SignedStatement};
@@ -156,7 +156,7 @@ pub(super) fn decode(blob: &Blob) -> Option<SignedStatement> {
 
 /// Returns true if a statement under this key is a summary of endpoints, or the deletion of a summary.
 pub(crate) fn is_summary_key(key: &str) -> bool {
-    key.starts_with("summary/")
+    key.starts_with(SUMMARY_PREFIX)
 }
 
 /// Returns the version of a statement.

@@ -22,6 +22,17 @@ use crate::{
     statement::{operation::Operation, operation_ends::OperationEnds},
 };
 
+/// The prefix of the keys of exports.
+pub const EXPORT_PREFIX: &str = "export/";
+/// The prefix of the keys of summaries.
+pub const SUMMARY_PREFIX: &str = "summary/";
+
+/// Returns the key of the export of a service.
+#[must_use]
+pub fn export_key(service: &ServiceName) -> String {
+    format!("{EXPORT_PREFIX}{service}")
+}
+
 /// (epoch, number): the highest version of a key wins, in whatever order statements arrive (docs/architecture/decisions.md, 12).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
@@ -85,8 +96,8 @@ impl Content {
             Self::Deleted { key } => key.clone(),
             Self::ClusterInfo(_) => "card".into(),
             Self::TrustBundle(_) => "bundle".into(),
-            Self::Export(export) => format!("export/{}", export.service),
-            Self::Summary(summary) => format!("summary/{}/{}/{}", summary.service, summary.zone, summary.group),
+            Self::Export(export) => export_key(&export.service),
+            Self::Summary(Summary { service, zone, group, .. }) => format!("{SUMMARY_PREFIX}{service}/{zone}/{group}"),
             Self::ImportRules(_) => "import-rules".into(),
             Self::Operators { .. } => "operators".into(),
             Self::FailoverPolicy(policy) => format!("failover-policy/{}/{}", policy.namespace, policy.name),

@@ -11,7 +11,7 @@ use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traff
 use isthmus_mesh::{
     model::Resource,
     name::{ClusterName, ServiceName},
-    statement::{Consumers, Content},
+    statement::{Consumers, Content, export_key},
 };
 
 use super::local_endpoints::{Counts, LocalEndpoints};
@@ -147,7 +147,7 @@ impl Reconciler {
             _ => None,
         };
         // The resource also has the ports that only other clusters export.
-        let ports = match self.compiled.contents.get(&format!("export/{service}")).map(AsRef::as_ref) {
+        let ports = match self.compiled.contents.get(&export_key(service)).map(AsRef::as_ref) {
             Some(Content::Export(export)) => export.ports.as_slice(),
             _ => &[],
         };

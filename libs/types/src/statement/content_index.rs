@@ -8,11 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Content, Export, Summary,
-    annex::Annex,
-    packed::{EXPORT_PREFIX, PackedContent, SUMMARY_PREFIX},
-};
+use super::{Content, EXPORT_PREFIX, Export, SUMMARY_PREFIX, Summary, annex::Annex, export_key, packed::PackedContent};
 use crate::{changed_keys::is_same, name::ServiceName, persistent_map::PersistentMap};
 
 /// The export and the summaries of one service, by key.
@@ -94,7 +90,7 @@ impl ContentIndex {
     /// Returns the export of a service, still packed.
     #[must_use]
     pub fn packed_export(&self, service: &ServiceName) -> Option<&PackedContent> {
-        self.packed.get(format!("{EXPORT_PREFIX}{service}").as_str())
+        self.packed.get(export_key(service).as_str())
     }
 
     /// Returns the export of a service.

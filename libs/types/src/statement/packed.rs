@@ -1,18 +1,13 @@
 //! An export or a summary in little more memory than its bytes.
 //!
 //! A control plane keeps these statements of all clusters, and reads one only while it compiles its service. As a
-//! [`Content`], with its maps and sets, each takes about five times the memory of its JSON.
+//! [`Content`], with its maps and sets, each takes several times the memory of its JSON.
 
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::{Content, Export, Summary};
-
-/// The prefix of the keys of exports.
-pub(super) const EXPORT_PREFIX: &str = "export/";
-/// The prefix of the keys of summaries.
-pub(super) const SUMMARY_PREFIX: &str = "summary/";
+use super::{Content, EXPORT_PREFIX, Export, SUMMARY_PREFIX, Summary};
 
 /// An export or a summary as JSON, with its extension. Clones share the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
