@@ -1,13 +1,10 @@
 //! Keeps the gauges of the paths up to date. Only what has changed is written, because a large mesh has about eight series
 //! for each cluster, and most of them stay the same for days.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::SystemTime,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::name::ClusterName;
-use isthmus_runtime::wall_clock::{millis, to_unix_ms};
+use isthmus_runtime::wall_clock::{millis, unix_ms};
 
 use crate::{
     metrics::{Metrics, gauge_value},
@@ -39,7 +36,7 @@ impl PathMetrics {
         for (cluster, shown) in self.0.extract_if(.., |cluster, _| !paths.contains_key(cluster)) {
             shown.remove(metrics, cluster.as_str());
         }
-        let now_ms = to_unix_ms(SystemTime::now());
+        let now_ms = unix_ms();
         for (cluster, path) in paths {
             let next = Shown::new(path, now_ms);
             if self.0.get(cluster) != Some(&next) {

@@ -229,7 +229,8 @@ mod tests {
     #[tokio::test]
     async fn an_edit_of_a_large_file_is_written_without_the_rest() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, rest) = (directory.path().join("sources.json"), "é".repeat(TextLayout::MIN_SIZE));
+        let path = directory.path().join("sources.json");
+        let rest = "é".repeat(TextLayout::MIN_SIZE);
         let state = |middle| {
             SavedState::new([("large".into(), format!("{rest}{middle}{rest}").into())].into(), BTreeMap::new())
         };

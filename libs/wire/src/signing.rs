@@ -138,14 +138,14 @@ impl FederationKey {
 /// # Errors
 /// Returns [`InvalidSignature`] if the signature does not match.
 pub fn verify_statement(statement: &SignedStatement, key: &[u8]) -> Result<(), InvalidSignature> {
-    // aws-lc needs half the time, and ZIP 215 accepts every signature that aws-lc accepts.
-    if key.len() == PUBLIC_KEY_LENGTH
-        && UnparsedPublicKey::new(&ED25519, key).verify(&statement_bytes(statement), &statement.signature).is_ok()
-    {
-        return Ok(());
+    let invalid = || InvalidSignature { what: statement.key.clone(), cluster: statement.cluster.clone() };
+    // aws-lc also takes a key in DER, which a batch would refuse.
+    if key.len() != PUBLIC_KEY_LENGTH {
+        return Err(invalid());
     }
-    let verified = batch_item(statement, key).and_then(|item| item.verify_single().ok());
-    verified.ok_or_else(|| InvalidSignature { what: statement.key.clone(), cluster: statement.cluster.clone() })
+    // aws-lc is faster, but it refuses a few odd signatures that ZIP 215 accepts. So only its refusal needs a second check.
+    verify(key, &statement_bytes(statement), &statement.signature, &statement.key, &statement.cluster)
+        .or_else(|_| batch_item(statement, key).and_then(|item| item.verify_single().ok()).ok_or_else(invalid))
 }
 
 /// Verifies the extension of a statement, if it has one, with the federation key of its cluster. An invalid extension

@@ -1,4 +1,4 @@
-//! A service without its routing. The compiler keeps one for each service of the mesh, and it has a quarter of the size of a
+//! A service without its routing. The compiler keeps one for each service of the mesh, and it is much smaller than a
 //! [`Service`].
 
 use std::{
