@@ -51,7 +51,8 @@ type RelayTargets = HashMap<String, Vec<String>>;
 #[derive(Clone)]
 struct Session {
     id: u64,
-    outgoing: mpsc::Sender<SessionFrame>,
+    /// The frames are boxed, because even an empty channel keeps room for up to a hundred.
+    outgoing: mpsc::Sender<Box<SessionFrame>>,
     pending_calls: PendingCalls,
     close: Arc<tokio::sync::Notify>,
     last_received: Arc<Mutex<Instant>>,
@@ -93,7 +94,7 @@ impl Peer {
         if let Some(session) = self.most_recent()
             && session.queued().saturating_mul(extension_size) <= MAX_QUEUED_EXTENSION_BYTES
         {
-            let _ = session.outgoing.try_send(SessionFrame { id: 0, body: Some(body.clone()) });
+            let _ = session.outgoing.try_send(Box::new(SessionFrame { id: 0, body: Some(body.clone()) }));
         }
     }
 
@@ -136,7 +137,7 @@ impl Default for Sessions {
 
 impl Sessions {
     /// Prepares a session with the member of a cluster. The receiver returns the frames to send.
-    pub(crate) fn prepare(&self, cluster: &str) -> (PendingSession, mpsc::Receiver<SessionFrame>) {
+    pub(crate) fn prepare(&self, cluster: &str) -> (PendingSession, mpsc::Receiver<Box<SessionFrame>>) {
         let (outgoing, frames) = mpsc::channel(SEND_QUEUE);
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (pending_calls, close) = Default::default();
@@ -222,7 +223,7 @@ impl Sessions {
         while session.queued() >= BUSY_QUEUE && !session.outgoing.is_closed() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let _ = session.outgoing.try_send(SessionFrame { id: 0, body: Some(Body::Delta(statement)) });
+        let _ = session.outgoing.try_send(Box::new(SessionFrame { id: 0, body: Some(Body::Delta(statement)) }));
     }
 
     /// Returns true if the member of `cluster` receives nothing directly from that of `origin`.
@@ -293,7 +294,7 @@ impl Sessions {
                 (true, true) if peer.repairs() => Body::Alive(Done {}),
                 _ => Body::Reachability(Reachability { clusters: clusters.to_vec(), has_exchange: true }),
             };
-            if session.outgoing.try_send(SessionFrame { id: 0, body: Some(body) }).is_ok() {
+            if session.outgoing.try_send(Box::new(SessionFrame { id: 0, body: Some(body) })).is_ok() {
                 peer.told = Some(Arc::clone(clusters));
             }
         }
@@ -350,7 +351,7 @@ mod tests {
         for needs_sign_of_life in [false, false, true] {
             sessions.send_reachability(&clusters, needs_sign_of_life);
         }
-        assert_eq!(frames.try_recv().unwrap(), reachability(&["slow"]));
+        assert_eq!(*frames.try_recv().unwrap(), reachability(&["slow"]));
         assert_eq!(frames.try_recv().unwrap().body, Some(Body::Alive(Done {})));
     }
 

@@ -110,7 +110,7 @@ impl Reader {
         let latest = self.latest.borrow_and_update();
         let turn = |summary: &SignedSummary| self.returned.get(&summary.cluster).copied();
         let is_new = |summary: &SignedSummary| turn(summary).is_none_or(|(_, version)| version != summary.version);
-        let new = latest.values().filter(|(summary, _)| is_new(summary) && is_wanted(&summary.cluster));
+        let new = latest.values().filter(|(summary, _)| is_wanted(&summary.cluster) && is_new(summary));
         let (summary, arrived) = new.min_by_key(|(summary, _)| turn(summary))?;
         self.returned.insert(summary.cluster.clone(), (Instant::now(), summary.version));
         Some(SignedSummary { age_ms: summary.age_ms.saturating_add(millis(arrived.elapsed())), ..summary.clone() })

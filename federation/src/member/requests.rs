@@ -39,7 +39,7 @@ impl Member {
     {
         tracing::info!(cluster, carrier = carrier_name(session.carrier()), "session with a member opened");
         if let Some(state) = self.log_state() {
-            let _ = session.sender().try_send(SessionFrame { id: 0, body: Some(Body::Log(state)) });
+            let _ = session.sender().try_send(Box::new(SessionFrame { id: 0, body: Some(Body::Log(state)) }));
         }
         self.inform_other_generation(cluster, &session);
         let mut frames = frames.ready_chunks(MAX_BATCH).flat_map(|frames| {
@@ -66,7 +66,9 @@ impl Member {
                     // A peer that asks without reading must not fill the queue with pages.
                     let busy = RepairResponse { busy: true, ..RepairResponse::default() };
                     let response = if session.is_busy() { busy } else { self.answer_repair(&request) };
-                    let _ = session.sender().try_send(SessionFrame { id, body: Some(Body::RepairResponse(response)) });
+                    let _ = session
+                        .sender()
+                        .try_send(Box::new(SessionFrame { id, body: Some(Body::RepairResponse(response)) }));
                     continue;
                 }
                 Body::History(history) => {
@@ -86,7 +88,7 @@ impl Member {
             let from = cluster.to_owned();
             tokio::spawn(async move {
                 if let Some(body) = member.handle_request(&from, request).await {
-                    let _ = responses.send(SessionFrame { id, body: Some(body) }).await;
+                    let _ = responses.send(Box::new(SessionFrame { id, body: Some(body) })).await;
                 }
             });
         }

@@ -162,8 +162,9 @@ impl Member {
         }
         let history = self.with_state(|state| state.membership_history().to_vec()).unwrap_or_default();
         let changes = history.iter().map(|command| serde_json::to_vec(command).unwrap_or_default()).collect();
-        let _ =
-            session.sender().try_send(SessionFrame { id: 0, body: Some(Body::History(MembershipHistory { changes })) });
+        let _ = session
+            .sender()
+            .try_send(Box::new(SessionFrame { id: 0, body: Some(Body::History(MembershipHistory { changes })) }));
     }
 
     /// Ejects the clusters that were ejected after the backup was made, according to a member of the generation before.

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use isthmus_wire::{
     MAX_SUMMARY_SIZE,
     federation::{Done, SignedSummary, SummaryPart, SummaryReceipt, session_frame::Body},
@@ -86,13 +87,16 @@ async fn send_summaries(member: Arc<Member>, peer: String, relay: Arc<Notify>) {
     let is_wanted = |origin: &str| origin == member.cluster() || member.sessions.needs_relay(&peer, origin);
     let mut published = member.summaries.published.subscribe();
     let mut confirmed = BTreeMap::<String, SignedSummary>::new();
+    // Most members need no relay. Asking for each origin at each summary would cost the square of the mesh's size.
+    let mut may_relay = true;
     loop {
-        let Some(summary) = reader.take(is_wanted) else {
+        may_relay |= relay.notified().now_or_never().is_some();
+        let Some(summary) = reader.take(|origin| (may_relay || origin == member.cluster()) && is_wanted(origin)) else {
             confirmed.retain(|origin, _| is_wanted(origin));
-            tokio::select! {
-                _ = published.changed() => {}
-                () = relay.notified() => {}
-            }
+            may_relay = tokio::select! {
+                _ = published.changed() => false,
+                () = relay.notified() => true,
+            };
             continue;
         };
         let previous = confirmed.remove(&summary.cluster).unwrap_or_default().content;

@@ -110,7 +110,7 @@ impl SessionHandle {
     }
 
     /// Returns a sender of frames to the other side.
-    pub(crate) fn sender(&self) -> mpsc::Sender<SessionFrame> {
+    pub(crate) fn sender(&self) -> mpsc::Sender<Box<SessionFrame>> {
         self.session.outgoing.clone()
     }
 }

@@ -25,8 +25,12 @@ pub(super) fn is_signed_with(statement: &SignedStatement, key: &[u8]) -> bool {
 /// Verifies statements with their keys in batches, so that their checks find them verified. If a batch has an invalid
 /// one, its statements are left to their checks.
 pub fn verify_ahead<'a>(statements: impl Iterator<Item = (&'a SignedStatement, &'a [u8])>) {
-    let unknown: Vec<_> =
-        statements.filter(|(statement, key)| Verified::find(&statement.encode_to_vec(), key).is_none()).collect();
+    let mut unknown: Vec<_> = statements.collect();
+    // Each heartbeat arrives alone, and looking it up would cost an encoding and a hash.
+    if unknown.len() < 2 {
+        return;
+    }
+    unknown.retain(|(statement, key)| Verified::find(&statement.encode_to_vec(), key).is_none());
     for batch in unknown.chunks(signing::MAX_BATCH).filter(|batch| batch.len() > 1 && signing::are_all_signed(batch)) {
         let mut verified = VERIFIED.lock();
         if verified.len() >= CAPACITY {

@@ -21,7 +21,9 @@ const WATCHER_QUEUE: usize = 4096;
 pub(super) struct History {
     id: String,
     revision: u64,
-    events: VecDeque<WatchEvent>,
+    /// The encoded events of the last revisions. Decoded, their many small parts would be spread among the statements that
+    /// a join has freed again, and would keep these pages of memory in use.
+    events: VecDeque<Vec<u8>>,
     bytes: usize,
     status: Option<FederationStatus>,
     watchers: broadcast::Sender<WatchEvent>,
@@ -56,9 +58,12 @@ impl History {
 
     /// Returns the events after a revision, if this history reaches back that far.
     pub(super) fn since(&self, revision: u64, id: &str) -> Option<Vec<WatchEvent>> {
-        let oldest = self.events.front().map_or(self.revision + 1, |event| event.revision);
-        let is_resumable = id == self.id && (1..=self.revision).contains(&revision) && revision + 1 >= oldest;
-        is_resumable.then(|| self.events.iter().filter(|event| event.revision > revision).cloned().collect())
+        if id != self.id || revision == 0 {
+            return None;
+        }
+        let missed = usize::try_from(self.revision.checked_sub(revision)?).ok()?;
+        let first = self.events.len().checked_sub(missed)?;
+        self.events.range(first..).map(|event| WatchEvent::decode(event.as_slice()).ok()).collect()
     }
 
     /// Sends an event that does not count as a revision.
@@ -83,12 +88,12 @@ impl History {
     pub(super) fn record(&mut self, event: Event) {
         self.revision += 1;
         let event = self.stamp(event);
-        self.events.push_back(event.clone());
+        self.events.push_back(event.encode_to_vec());
         self.bytes += event.encoded_len();
         while self.bytes > MAX_HISTORY_BYTES
             && let Some(oldest) = self.events.pop_front()
         {
-            self.bytes -= oldest.encoded_len();
+            self.bytes -= oldest.len();
         }
         let _ = self.watchers.send(event);
     }
@@ -164,5 +169,26 @@ impl Frozen {
             history: history.clone(),
             event: Some(Event::Snapshot(part)),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_wire::federation::SignedStatement;
+
+    use super::*;
+
+    #[test]
+    fn a_watcher_resumes_only_if_all_its_missed_events_are_kept() {
+        let mut history = History::default();
+        let statement = SignedStatement { content: vec![0; MAX_HISTORY_BYTES / 3], ..SignedStatement::default() };
+        (0..5).for_each(|_| history.record(Event::Statement(statement.clone())));
+        let missed = |revision| {
+            let events = history.since(revision, &history.id)?;
+            Some(Vec::from_iter(events.iter().map(|event| event.revision)))
+        };
+        assert_eq!([3, 4, 5].map(missed), [Some(vec![4, 5]), Some(vec![5]), Some(vec![])]);
+        assert_eq!([0, 2, 6].map(missed), [None, None, None]);
+        assert_eq!(history.since(4, "another"), None);
     }
 }
