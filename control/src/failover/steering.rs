@@ -26,7 +26,7 @@ use isthmus_mesh::{
 };
 use isthmus_wire::feed::ServiceLoadReport;
 
-use self::service::ServiceSteering;
+use self::service::{Reports, ServiceSteering};
 use super::{DecisionInputs, callers::Caller, history::History, operations::Operations};
 
 /// A value for each cluster of each service.
@@ -123,10 +123,11 @@ impl TrafficSteering {
     pub fn record_load(&mut self, caller: &Caller<'_>, report: &ServiceLoadReport, now: Duration) -> bool {
         let Ok(service) = report.service.parse::<ServiceName>() else { return false };
         let Some(state) = self.services.get_mut(&service) else { return false };
-        let group = state.callers.group_of(caller, now);
+        let reports = state.reports.get_or_insert_default();
+        let group = reports.callers.group_of(caller, now);
         if report.refused > 0 {
             let (requests, errors) = (report.refused, report.refused);
-            state.refused_requests.add_from(group, now, &RequestStats { requests, errors, ..RequestStats::default() });
+            reports.refused.add_from(group, now, &RequestStats { requests, errors, ..RequestStats::default() });
         }
         let Ok(cluster) = report.cluster.parse() else { return false };
         let ServiceLoadReport { requests, errors, rate_limited, .. } = *report;
@@ -146,7 +147,11 @@ impl TrafficSteering {
             }
             if let requests @ 1.. = report.calls.as_ref().map_or(0, |calls| calls.denied.saturating_add(calls.rejected))
             {
-                state.rejected_requests.add(now, &RequestStats { requests, ..RequestStats::default() });
+                state
+                    .reports
+                    .get_or_insert_default()
+                    .rejected
+                    .add(now, &RequestStats { requests, ..RequestStats::default() });
             }
             let declines = report.declines.iter().flat_map(|one| [one.overloaded, one.hanging, one.failing]);
             state.steering.record_declines(&cluster, group, now, declines.fold(0, u64::saturating_add));
@@ -168,7 +173,7 @@ impl TrafficSteering {
     ) -> RequestCounts {
         let Some(state) = self.services.get(service) else { return RequestCounts::default() };
         let mut groups = [RequestStats::default(); GROUPS];
-        for window in state.windows.values().chain([&state.refused_requests]) {
+        for window in state.windows.values().chain(state.reports.as_ref().map(|reports| &reports.refused)) {
             let sums = window.sums(now, over, from);
             groups.iter_mut().zip(&sums).for_each(|(group, sum)| group.add(sum));
         }
@@ -178,15 +183,17 @@ impl TrafficSteering {
 
     /// Returns the number of denied and rejected requests to a service in the time `over`, without those before `from`.
     pub(super) fn rejected(&self, now: Duration, service: &ServiceName, over: Duration, from: Duration) -> u64 {
-        self.services.get(service).map_or(0, |state| state.rejected_requests.sum(now, over, from).requests)
+        self.reports(service).map_or(0, |reports| reports.rejected.sum(now, over, from).requests)
+    }
+
+    fn reports(&self, service: &ServiceName) -> Option<&Reports> {
+        self.services.get(service)?.reports.as_deref()
     }
 
     /// Returns the number of refused requests in the last [`RATE_WINDOW`].
     #[must_use]
     pub fn refused_recently(&self, now: Duration, service: &ServiceName) -> u64 {
-        self.services
-            .get(service)
-            .map_or(0, |state| state.refused_requests.sum(now, RATE_WINDOW, Duration::ZERO).requests)
+        self.reports(service).map_or(0, |reports| reports.refused.sum(now, RATE_WINDOW, Duration::ZERO).requests)
     }
 
     /// Returns the results of requests to a service in one cluster in the last [`RATE_WINDOW`].

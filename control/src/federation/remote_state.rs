@@ -172,6 +172,16 @@ impl RemoteState {
         verify(&self.mesh, statement, key).map(|content| (cluster, content))
     }
 
+    /// Does what [`Self::verify`] does for each statement, at the cost of one batch unless one of them is forged.
+    pub(super) fn verify_each(&self, statements: &[SignedStatement]) -> Vec<Result<(), Rejected>> {
+        let is_signed = self.is_batch_signed(statements);
+        let check = |statement: &SignedStatement| match is_signed {
+            true => read_verified(&self.mesh, statement).map(drop),
+            false => self.verify(statement).map(drop),
+        };
+        statements.iter().map(check).collect()
+    }
+
     /// Returns the cluster that a statement names, with its federation key.
     fn signer_of(&self, statement: &SignedStatement) -> Result<(ClusterName, &[u8]), Rejected> {
         let cluster: ClusterName = statement.cluster.parse()?;

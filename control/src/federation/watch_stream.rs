@@ -142,13 +142,18 @@ impl WatchStream {
             }
             bring_forward(&mut deadlines.disk, Instant::now() + StateFiles::delay(&self.state));
         }
+        let mut heartbeats = vec![];
         for event in transient {
             match event.event {
                 Some(Event::Status(status)) => self.reconciler.send(Input::FederationStatus(status)).await,
-                Some(Event::Heartbeat(heartbeat)) if self.accept(self.state.verify(&heartbeat).map(drop)) => {
-                    self.reconciler.send(Input::Heartbeat(heartbeat)).await;
-                }
+                Some(Event::Heartbeat(heartbeat)) => heartbeats.push(heartbeat),
                 _ => {}
+            }
+        }
+        let outcomes = self.state.verify_each(&heartbeats);
+        for (heartbeat, outcome) in heartbeats.into_iter().zip(outcomes) {
+            if self.accept(outcome) {
+                self.reconciler.send(Input::Heartbeat(heartbeat)).await;
             }
         }
     }

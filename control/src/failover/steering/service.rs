@@ -34,18 +34,25 @@ impl Saved {
     }
 }
 
+/// What proxies have reported of a service as a whole.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    pub(super) callers: Callers,
+    /// Requests that were refused because no cluster could take them.
+    pub(super) refused: Window,
+    /// Requests that were denied or got a 4xx. They move no traffic, and only drills look at them.
+    pub(super) rejected: Window,
+}
+
 /// The state of one service.
 #[derive(Debug, Default)]
 pub(super) struct ServiceSteering {
     pub(super) steering: Steering,
-    pub(super) callers: Callers,
+    /// `None` until a proxy has reported on it, which for most services of a large mesh never happens.
+    pub(super) reports: Option<Box<Reports>>,
     pub(super) windows: BTreeMap<ClusterName, Window>,
     /// The requests that failed after all retries, by the cluster of their last attempt. They are only for display.
     pub(super) failed_requests: BTreeMap<ClusterName, Window>,
-    /// Requests that were refused because no cluster could take them.
-    pub(super) refused_requests: Window,
-    /// Requests that were denied or got a 4xx. They move no traffic, and only drills look at them.
-    pub(super) rejected_requests: Window,
     /// The last decision.
     pub(super) tiers: Vec<TierDecision>,
     /// The clusters that come before the reserves in that decision; `None` if it has no reserves.

@@ -118,6 +118,19 @@ fn statements_not_signed_by_their_cluster_are_rejected() {
 }
 
 #[test]
+fn a_forged_statement_in_a_batch_is_rejected_alone() {
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
+    let mut state = remote_state();
+    state.apply(snapshot(&[&east, &west], vec![]), &metrics());
+    let mut batch = [1, 2, 3].map(|number| west.sign(number, &cluster_info("a")));
+    let accepted = |batch: &[SignedStatement]| Vec::from_iter(state.verify_each(batch).iter().map(Result::is_ok));
+    assert_eq!(accepted(&batch), [true, true, true]);
+    batch[1].number = 9;
+    assert_eq!(accepted(&batch), [true, false, true]);
+}
+
+#[test]
 fn among_events_that_arrive_together_each_statement_needs_the_key_of_its_time() {
     let (east, west, reinstalled) = (Cluster::new("east"), Cluster::new("west"), Cluster::new("west"));
     let statement =

@@ -41,9 +41,11 @@ impl CatalogReader {
                 None => Next::New(Box::new(Entry::read(entry, clusters.len())?)),
             });
         }
-        let mut old: Vec<Option<Entry>> =
-            std::mem::take(catalog).into_content().entries.into_iter().map(Some).collect();
-        let mut entries = Vec::with_capacity(next.len());
+        // The list keeps its allocation. A new one for each catalog would leave the allocator with half-empty large pages.
+        let mut entries = std::mem::take(catalog).into_content().entries;
+        let mut old: Vec<Option<Entry>> = entries.drain(..).map(Some).collect();
+        entries.reserve_exact(next.len());
+        entries.shrink_to(next.len());
         entries.extend(next.into_iter().filter_map(|next| match next {
             Next::Kept(position) => old.get_mut(position)?.take(),
             Next::New(entry) => Some(*entry),

@@ -64,8 +64,11 @@ impl Content for Catalog {
 
     fn from_bytes(bytes: &[u8]) -> Result<Self, InvalidSummary> {
         let EncodedCatalog { clusters, entries, omitted } = EncodedCatalog::read(Bytes::copy_from_slice(bytes))?;
-        let entries = entries.iter().map(|entry| Entry::read(entry, clusters.len())).collect::<Result<_, _>>()?;
-        Ok(Self { clusters, entries, omitted })
+        let mut decoded = Vec::with_capacity(entries.len());
+        for entry in &entries {
+            decoded.push(Entry::read(entry, clusters.len())?);
+        }
+        Ok(Self { clusters, entries: decoded, omitted })
     }
 
     fn shrink(&mut self) {
