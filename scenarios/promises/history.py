@@ -115,14 +115,18 @@ class History:
 
     def lasting_failures(self) -> Iterator[tuple[Status, str, str]]:
         """Yields each status with each service and client whose calls had all failed for long enough."""
+        # The statuses are in the order of time, so one pass over the calls serves them all. A long run has many of both.
+        endings = collections.deque(sorted(((call.ended, call) for call in self.calls if call.ended), key=lambda one: one[0]))
+        recent: collections.deque[Status] = collections.deque()
+        failing_since: dict[tuple[str, str], float] = {}
         for status in self.statuses:
             since = status.asked - NAMED_AFTER
-            recent = [other for other in self.statuses if since - NAMED_AFTER <= other.asked <= status.asked]
+            recent.append(status)
+            while recent[0].asked < since - NAMED_AFTER:
+                recent.popleft()
             disturbed = {cluster for other in recent for cluster in other.disturbed}
-            failing_since: dict[tuple[str, str], float] = {}
-            for ended, call in sorted(((call.ended, call) for call in self.calls if call.ended), key=lambda one: one[0]):
-                if ended > status.asked:
-                    break
+            while endings and endings[0][0] <= status.asked:
+                ended, call = endings.popleft()
                 if call.server or not call.has_entered:
                     failing_since.pop((call.service, call.cluster), None)
                 else:
