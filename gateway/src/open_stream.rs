@@ -3,7 +3,7 @@
 //!
 //! If no answer at all arrives on a tunnel, it is given up after half of the time that is left, because its gateway may
 //! be gone. If its gateway drains, or if the tunnel breaks, the next one is tried at once. Only a header and a
-//! ClientHello are sent again, never a part of a request.
+//! ClientHello are sent again, never a part of a request. So a server may get the request for one leg twice.
 //!
 //! A client that has no other cluster to go to gains nothing from a quick refusal. Its stream waits until the client's
 //! own deadline, unless the path is lost.

@@ -43,14 +43,18 @@ impl Registry {
         Registration { registry: self.clone(), key, has_arrived }
     }
 
-    /// Passes a leg to its stream. Gives the socket back if the stream is unknown, or the request is forged or repeated.
+    /// Passes a leg to its stream. Gives the socket back for a refusal if the stream is unknown or the request is forged.
     pub(crate) fn deliver(&self, request: &Resume, socket: TcpStream) -> Result<(), TcpStream> {
         let mut streams = self.0.lock();
         if let Ok(id) = StreamId::try_from(request.stream.as_slice())
             && let Some(entry) = streams.get_mut(&id)
-            && request.leg > entry.newest_leg
             && let Some(client) = entry.key.verify_request(request)
         {
+            // A gateway repeats a request on another tunnel if the answer is late, and then waits only for the second copy.
+            // A refusal would make the client reset its stream. After a mere close, it asks again with a new number.
+            if request.leg <= entry.newest_leg {
+                return Ok(());
+            }
             entry.newest_leg = request.leg;
             entry.waiting = Some(Arrival { socket, number: request.leg, client, is_lane: request.lane });
             entry.has_arrived.notify_one();

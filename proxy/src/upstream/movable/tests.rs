@@ -344,10 +344,15 @@ async fn a_leg_reaches_its_stream_only_once_and_only_with_the_key() {
     let registration = registry.register(key.clone());
     let mut forged = request(1);
     forged.leg = 9;
-    for (request, is_taken) in [(forged, false), (request(2), true), (request(2), false), (request(1), false)] {
-        assert_eq!(registry.deliver(&request, socket()).is_ok(), is_taken, "{request:?}");
+    assert!(registry.deliver(&forged, socket()).is_err());
+    let first = socket();
+    let first_address = first.local_addr().unwrap();
+    registry.deliver(&request(2), first).unwrap();
+    for repeated in [request(2), request(1)] {
+        registry.deliver(&repeated, socket()).expect("a refusal would end the stream at its client");
     }
-    assert_eq!(registration.next().await.number, 2);
+    let arrival = registration.next().await;
+    assert_eq!((arrival.number, arrival.socket.local_addr().unwrap()), (2, first_address));
     drop(registration);
     assert!(registry.deliver(&request(3), socket()).is_err());
 }
