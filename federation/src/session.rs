@@ -66,6 +66,11 @@ impl Session {
     fn queued(&self) -> usize {
         SEND_QUEUE.saturating_sub(self.outgoing.capacity())
     }
+
+    /// Queues a frame. Returns false if the queue is full or the session has ended.
+    fn try_send(&self, id: u64, body: Body) -> bool {
+        self.outgoing.try_send(Box::new(SessionFrame { id, body: Some(body) })).is_ok()
+    }
 }
 
 /// The member of another cluster. There may be several sessions with it, because both sides may dial at once, and the
@@ -94,7 +99,7 @@ impl Peer {
         if let Some(session) = self.most_recent()
             && session.queued().saturating_mul(extension_size) <= MAX_QUEUED_EXTENSION_BYTES
         {
-            let _ = session.outgoing.try_send(Box::new(SessionFrame { id: 0, body: Some(body.clone()) }));
+            session.try_send(0, body.clone());
         }
     }
 
@@ -223,7 +228,7 @@ impl Sessions {
         while session.queued() >= BUSY_QUEUE && !session.outgoing.is_closed() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let _ = session.outgoing.try_send(Box::new(SessionFrame { id: 0, body: Some(Body::Delta(statement)) }));
+        session.try_send(0, Body::Delta(statement));
     }
 
     /// Returns true if the member of `cluster` receives nothing directly from that of `origin`.
@@ -294,7 +299,7 @@ impl Sessions {
                 (true, true) if peer.repairs() => Body::Alive(Done {}),
                 _ => Body::Reachability(Reachability { clusters: clusters.to_vec(), has_exchange: true }),
             };
-            if session.outgoing.try_send(Box::new(SessionFrame { id: 0, body: Some(body) })).is_ok() {
+            if session.try_send(0, body) {
                 peer.told = Some(Arc::clone(clusters));
             }
         }

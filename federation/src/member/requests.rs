@@ -39,7 +39,7 @@ impl Member {
     {
         tracing::info!(cluster, carrier = carrier_name(session.carrier()), "session with a member opened");
         if let Some(state) = self.log_state() {
-            let _ = session.sender().try_send(Box::new(SessionFrame { id: 0, body: Some(Body::Log(state)) }));
+            session.send(0, Body::Log(state));
         }
         self.inform_other_generation(cluster, &session);
         let mut frames = frames.ready_chunks(MAX_BATCH).flat_map(|frames| {
@@ -66,9 +66,7 @@ impl Member {
                     // A peer that asks without reading must not fill the queue with pages.
                     let busy = RepairResponse { busy: true, ..RepairResponse::default() };
                     let response = if session.is_busy() { busy } else { self.answer_repair(&request) };
-                    let _ = session
-                        .sender()
-                        .try_send(Box::new(SessionFrame { id, body: Some(Body::RepairResponse(response)) }));
+                    session.send(id, Body::RepairResponse(response));
                     continue;
                 }
                 Body::History(history) => {

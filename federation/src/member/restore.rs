@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::SystemTime};
 
 use futures_util::future::join_all;
-use isthmus_wire::federation::{MemberRecord, MembershipHistory, SessionFrame, session_frame::Body};
+use isthmus_wire::federation::{MemberRecord, MembershipHistory, session_frame::Body};
 use prost::Message;
 
 use super::Member;
@@ -162,9 +162,7 @@ impl Member {
         }
         let history = self.with_state(|state| state.membership_history().to_vec()).unwrap_or_default();
         let changes = history.iter().map(|command| serde_json::to_vec(command).unwrap_or_default()).collect();
-        let _ = session
-            .sender()
-            .try_send(Box::new(SessionFrame { id: 0, body: Some(Body::History(MembershipHistory { changes })) }));
+        session.send(0, Body::History(MembershipHistory { changes }));
     }
 
     /// Ejects the clusters that were ejected after the backup was made, according to a member of the generation before.

@@ -131,7 +131,7 @@ impl Sessions {
         for peer in self.peers.lock().values_mut().filter(|peer| peer.round_trip.needs_sample(now, interval)) {
             let Some(session) = peer.most_recent().filter(|session| session.wire_max >= PING_VERSION) else { continue };
             let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-            if session.outgoing.try_send(Box::new(SessionFrame { id, body: Some(Body::Ping(Done {})) })).is_ok() {
+            if session.try_send(id, Body::Ping(Done {})) {
                 peer.round_trip.on_call(id, now);
             }
         }

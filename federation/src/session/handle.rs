@@ -109,6 +109,11 @@ impl SessionHandle {
         self.session.close.notified().await;
     }
 
+    /// Sends a frame, unless the queue is full. `id` is that of the request which it answers, or else 0.
+    pub(crate) fn send(&self, id: u64, body: Body) {
+        self.session.try_send(id, body);
+    }
+
     /// Returns a sender of frames to the other side.
     pub(crate) fn sender(&self) -> mpsc::Sender<Box<SessionFrame>> {
         self.session.outgoing.clone()
