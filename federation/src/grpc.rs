@@ -24,7 +24,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{error::Refusal, join, member::Member, store::Ingested, watcher};
 
-/// The number of events that can wait for a watcher's connection. One may have all statements of a cluster.
+/// The number of events that can wait for a watcher's connection.
 const WATCH_QUEUE: usize = 16;
 
 /// The gRPC service of a member.

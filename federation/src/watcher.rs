@@ -63,7 +63,12 @@ async fn send_events(
             events_out.send(event)
         };
         for event in missed {
+            let has_more_parts = matches!(&event.event, Some(Event::Snapshot(part)) if part.more);
             if send(event).await.is_err() {
+                return;
+            }
+            // A part has all statements of a cluster, decoded. So the next part is made only once the queue is empty.
+            if has_more_parts && events_out.reserve_many(events_out.max_capacity()).await.is_err() {
                 return;
             }
         }

@@ -21,8 +21,7 @@ const WATCHER_QUEUE: usize = 4096;
 pub(super) struct History {
     id: String,
     revision: u64,
-    /// The encoded events of the last revisions. Decoded, their many small parts would be spread among the statements that
-    /// a join has freed again, and would keep these pages of memory in use.
+    /// The encoded events of the last revisions.
     events: VecDeque<Vec<u8>>,
     bytes: usize,
     status: Option<FederationStatus>,
@@ -88,8 +87,9 @@ impl History {
     pub(super) fn record(&mut self, event: Event) {
         self.revision += 1;
         let event = self.stamp(event);
-        self.events.push_back(event.encode_to_vec());
-        self.bytes += event.encoded_len();
+        let encoded = event.encode_to_vec();
+        self.bytes += encoded.len();
+        self.events.push_back(encoded);
         while self.bytes > MAX_HISTORY_BYTES
             && let Some(oldest) = self.events.pop_front()
         {
