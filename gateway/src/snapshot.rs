@@ -35,7 +35,8 @@ pub struct Snapshot {
     pub node_zone: Option<Arc<str>>,
     /// The remote clusters.
     pub clusters: BTreeMap<ClusterName, Arc<RemoteCluster>>,
-    /// The services. `exported` names the clusters that may use a service.
+    /// The services. `exported` names the clusters that may use a service. Of a service that is not exported only the port
+    /// numbers count, and those with the same numbers may share one value.
     pub services: PersistentMap<ServiceName, Arc<Service>>,
     /// The endpoints of each service in this cluster.
     pub endpoints: PersistentMap<ServiceName, Arc<Endpoints>>,
@@ -215,10 +216,18 @@ impl SnapshotStore {
         let mut next = Cow::Borrowed(&*current);
         let mut changed = false;
         let mut refused = Vec::new();
+        let mut unexported = BTreeMap::<Vec<u16>, Arc<Service>>::new();
         for resource in upserts {
             match resource {
                 Resource::Cluster(cluster) => {
                     drop(next.to_mut().clusters.insert(cluster.name.clone(), Arc::new(cluster)))
+                }
+                // These are nearly all services of a large mesh, and most of them have the same few ports.
+                Resource::Service(service) if service.exported.is_none() => {
+                    let name = service.name.clone();
+                    let ports = service.all_ports().map(|port| port.port).collect();
+                    let shared = unexported.entry(ports).or_insert_with(|| Arc::new(service));
+                    next.to_mut().services.insert(name, Arc::clone(shared));
                 }
                 Resource::Service(service) => {
                     drop(next.to_mut().services.insert(service.name.clone(), Arc::new(service)))
@@ -326,6 +335,31 @@ mod tests {
             health: ClusterHealth::Healthy,
             rtt_us: 0,
         }
+    }
+
+    fn service(name: &str, port: u16, exported: Option<Consumers>) -> Resource {
+        let service = serde_json::json!({
+            "kind": "service", "name": name, "global": false, "clusterset": true, "address_index": null,
+            "ports": [{"port": port}], "exported": exported, "routes": [], "subsets": {},
+            "policy": isthmus_mesh::model::TrafficPolicy::default(),
+        });
+        serde_json::from_value(service).unwrap()
+    }
+
+    #[test]
+    fn services_that_are_not_exported_share_their_memory_and_keep_their_ports() {
+        let table = SnapshotStore::default();
+        let services =
+            [("a/one", 80, None), ("a/two", 80, None), ("a/db", 5432, None), ("a/web", 80, Some(Consumers::All))];
+        table.apply(services.map(|(name, port, exported)| service(name, port, exported)), &[]);
+        let [one, two, db, web] = ["a/one", "a/two", "a/db", "a/web"].map(|name| name.parse::<ServiceName>().unwrap());
+        let snapshot = table.current();
+        assert!(Arc::ptr_eq(&snapshot.services[&one], &snapshot.services[&two]));
+        assert_eq!(snapshot.services[&db].ports[0].port, 5432);
+        assert!(snapshot.exports(&web, &west().name) && !snapshot.exports(&two, &west().name));
+        table.apply([], &["service/a/one".into()]);
+        let snapshot = table.current();
+        assert!(snapshot.allows_transit(&two, &west().name) && !snapshot.allows_transit(&one, &west().name));
     }
 
     #[test]
