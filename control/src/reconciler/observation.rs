@@ -3,6 +3,7 @@
 
 mod calls;
 mod catalog;
+mod catalog_sources;
 mod local_endpoints;
 mod measurements;
 mod processes;

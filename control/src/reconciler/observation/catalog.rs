@@ -3,22 +3,25 @@
 use std::{
     borrow::Cow,
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Weak},
+    sync::Arc,
 };
 
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
 use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traffic};
 use isthmus_mesh::{
-    model::Resource,
+    model::{Drained, Resource},
     name::{ClusterName, ServiceName},
     statement::{Consumers, Content, export_key},
 };
 
-use super::local_endpoints::{Counts, LocalEndpoints};
+use super::{
+    catalog_sources::CatalogSources,
+    local_endpoints::{Counts, LocalEndpoints},
+};
 use crate::{
     clients::{Client, Role},
     failover::DecisionInputs,
-    reconciler::{Reconciler, compiler::Compiled},
+    reconciler::Reconciler,
 };
 
 /// The next catalog waits a millisecond for each place in the last one and for each local service, up to this time.
@@ -30,8 +33,9 @@ const USE_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct LastCatalog {
-    compiled: Weak<Compiled>,
-    snapshot_version: u64,
+    /// What the catalog would be made of at the last look.
+    sources: CatalogSources,
+    is_outdated: bool,
     built_at: u64,
     pause_ms: u64,
     has_trouble: bool,
@@ -80,12 +84,16 @@ impl LastCatalog {
 
 impl Reconciler {
     pub(super) fn catalog_if_due(&mut self) -> Option<Catalog> {
-        let (last, built_at) = (&self.observed.catalog, self.now_ms());
-        let (compiled, snapshot_version) = (Arc::downgrade(&self.compiled), self.snapshot_cache.snapshot().version);
-        let has_changed = !last.compiled.ptr_eq(&compiled)
-            || last.snapshot_version != snapshot_version
-            || last.has_new_calls
-            || !self.health.waiting().eq(&last.waiting);
+        let built_at = self.now_ms();
+        let sources = CatalogSources {
+            compiled: Arc::clone(&self.compiled),
+            decisions: self.failover.resources().clone(),
+            drained_version: self.snapshot_cache.snapshot().get(Drained::KEY).map(|drained| drained.version),
+        };
+        let last = &mut self.observed.catalog;
+        last.is_outdated = last.is_outdated || !sources.is_equivalent(&last.sources);
+        last.sources = sources;
+        let has_changed = last.is_outdated || last.has_new_calls || !self.health.waiting().eq(&last.waiting);
         let age = built_at.saturating_sub(last.built_at);
         if !(has_changed && age >= last.pause_ms || last.has_trouble && age >= REFRESH_MS) {
             return None;
@@ -98,8 +106,7 @@ impl Reconciler {
         let places: usize = catalog.entries.iter().map(|entry| entry.places.len()).sum();
         let size = places + self.observed.catalog.defined.len();
         self.observed.catalog = LastCatalog {
-            compiled,
-            snapshot_version,
+            is_outdated: false,
             built_at,
             pause_ms: MAX_PAUSE_MS.min(size as u64),
             has_trouble: catalog.entries.iter().any(|entry| entry.state() != RouteState::Normal),
