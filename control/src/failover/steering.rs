@@ -147,11 +147,8 @@ impl TrafficSteering {
             }
             if let requests @ 1.. = report.calls.as_ref().map_or(0, |calls| calls.denied.saturating_add(calls.rejected))
             {
-                state
-                    .reports
-                    .get_or_insert_default()
-                    .rejected
-                    .add(now, &RequestStats { requests, ..RequestStats::default() });
+                let stats = RequestStats { requests, ..RequestStats::default() };
+                state.reports.get_or_insert_default().rejected.add(now, &stats);
             }
             let declines = report.declines.iter().flat_map(|one| [one.overloaded, one.hanging, one.failing]);
             state.steering.record_declines(&cluster, group, now, declines.fold(0, u64::saturating_add));

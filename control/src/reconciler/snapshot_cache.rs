@@ -143,8 +143,7 @@ impl SnapshotCache {
         resource: &Arc<Resource>,
         body: &impl Serialize,
     ) -> Result<Arc<VersionedResource>, serde_json::Error> {
-        // The copy has no spare capacity, of which the encoder leaves up to half.
-        let json = Bytes::copy_from_slice(&serde_json::to_vec(body)?);
+        let json = encode_exactly(body)?;
         Ok(Arc::new(VersionedResource {
             key: Arc::clone(key),
             changed_at: self.snapshot.version + 1,
@@ -155,12 +154,17 @@ impl SnapshotCache {
     }
 }
 
+/// Returns JSON without spare capacity, of which the encoder leaves up to half.
+fn encode_exactly(body: &impl Serialize) -> Result<Bytes, serde_json::Error> {
+    Ok(Bytes::copy_from_slice(&serde_json::to_vec(body)?))
+}
+
 /// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
 fn encode_for_gateways(resource: &Resource) -> Result<Option<Bytes>, serde_json::Error> {
     match resource {
         Resource::Endpoints(Endpoints { service, local, remote }) if !remote.is_empty() => {
             let own = Endpoints { service: service.clone(), local: local.clone(), remote: Default::default() };
-            Ok(Some(serde_json::to_vec(&Resource::Endpoints(own))?.into()))
+            encode_exactly(&Resource::Endpoints(own)).map(Some)
         }
         _ => Ok(None),
     }

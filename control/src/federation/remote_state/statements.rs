@@ -129,6 +129,8 @@ impl ClusterStatements {
         match content {
             Stored::Packed(packed) => contents.insert_packed(packed),
             Stored::Other(content) => contents.insert(content),
+            // An epoch only ends other contents.
+            Stored::Epoch(_) => false,
         }
     }
 
