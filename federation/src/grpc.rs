@@ -90,7 +90,7 @@ impl MemberService for Service {
         let member = Arc::clone(&self.0);
         let session = pending.open(hello.carrier(), hello.wire_max);
         tokio::spawn(async move { member.serve_session(&cluster, session, frames).await });
-        let frames_out = ReceiverStream::new(frames_out).map(|frame| *frame);
+        let frames_out = ReceiverStream::new(frames_out).map(Arc::unwrap_or_clone);
         let frames_out = futures_util::stream::iter([hello_out]).chain(frames_out).map(Ok);
         Ok(Response::new(self.until_withdrawn(frames_out)))
     }

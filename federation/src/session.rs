@@ -51,8 +51,8 @@ type RelayTargets = HashMap<String, Vec<String>>;
 #[derive(Clone)]
 struct Session {
     id: u64,
-    /// The frames are boxed, because even an empty channel keeps room for up to a hundred.
-    outgoing: mpsc::Sender<Box<SessionFrame>>,
+    /// All queues share the frame of a statement. Copies would take the memory of all statements for each peer.
+    outgoing: mpsc::Sender<Arc<SessionFrame>>,
     pending_calls: PendingCalls,
     close: Arc<tokio::sync::Notify>,
     last_received: Arc<Mutex<Instant>>,
@@ -69,8 +69,13 @@ impl Session {
 
     /// Queues a frame. Returns false if the queue is full or the session has ended.
     fn try_send(&self, id: u64, body: Body) -> bool {
-        self.outgoing.try_send(Box::new(SessionFrame { id, body: Some(body) })).is_ok()
+        self.outgoing.try_send(frame(id, body)).is_ok()
     }
+}
+
+/// Returns a frame for the queues. `id` is that of a call, or else 0.
+pub(crate) fn frame(id: u64, body: Body) -> Arc<SessionFrame> {
+    Arc::new(SessionFrame { id, body: Some(body) })
 }
 
 /// The member of another cluster. There may be several sessions with it, because both sides may dial at once, and the
@@ -94,12 +99,12 @@ impl Peer {
     }
 
     /// Sends a frame, unless too much waits already.
-    fn send(&self, body: &Body) {
-        let extension_size = if let Body::Delta(statement) = body { statement.extension.len() } else { 0 };
+    fn send(&self, frame: &Arc<SessionFrame>) {
+        let extension_size = if let Some(Body::Delta(statement)) = &frame.body { statement.extension.len() } else { 0 };
         if let Some(session) = self.most_recent()
             && session.queued().saturating_mul(extension_size) <= MAX_QUEUED_EXTENSION_BYTES
         {
-            session.try_send(0, body.clone());
+            let _ = session.outgoing.try_send(Arc::clone(frame));
         }
     }
 
@@ -142,7 +147,7 @@ impl Default for Sessions {
 
 impl Sessions {
     /// Prepares a session with the member of a cluster. The receiver returns the frames to send.
-    pub(crate) fn prepare(&self, cluster: &str) -> (PendingSession, mpsc::Receiver<Box<SessionFrame>>) {
+    pub(crate) fn prepare(&self, cluster: &str) -> (PendingSession, mpsc::Receiver<Arc<SessionFrame>>) {
         let (outgoing, frames) = mpsc::channel(SEND_QUEUE);
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (pending_calls, close) = Default::default();
@@ -266,19 +271,19 @@ impl Sessions {
     /// Sends a frame to the member of a cluster, if it is connected.
     pub(crate) fn send_to(&self, cluster: &str, body: &Body) {
         if let Some(peer) = self.peers.lock().get(cluster) {
-            peer.send(body);
+            peer.send(&frame(0, body.clone()));
         }
     }
 
     /// Sends a statement to every connected member.
     pub(crate) fn broadcast(&self, statement: &SignedStatement) {
-        self.send_all(&Body::Delta(statement.clone()));
+        self.send_all(Body::Delta(statement.clone()));
     }
 
     /// Sends a statement to the connected members whose release has no [`crate::repair`].
     pub(crate) fn send_to_older(&self, statement: &SignedStatement) {
-        let body = Body::Delta(statement.clone());
-        self.peers.lock().values().filter(|peer| !peer.repairs()).for_each(|peer| peer.send(&body));
+        let frame = frame(0, Body::Delta(statement.clone()));
+        self.peers.lock().values().filter(|peer| !peer.repairs()).for_each(|peer| peer.send(&frame));
     }
 
     /// Sends a new statement, received from `from`, to the members that cannot reach its cluster.
@@ -307,11 +312,12 @@ impl Sessions {
 
     /// Tells every connected member the state of this one's log.
     pub(crate) fn send_log_state(&self, state: LogState) {
-        self.send_all(&Body::Log(state));
+        self.send_all(Body::Log(state));
     }
 
-    fn send_all(&self, body: &Body) {
-        self.peers.lock().values().for_each(|peer| peer.send(body));
+    fn send_all(&self, body: Body) {
+        let frame = frame(0, body);
+        self.peers.lock().values().for_each(|peer| peer.send(&frame));
     }
 }
 
@@ -342,6 +348,17 @@ mod tests {
         sessions.relay("from", &statement);
         let receivers = handles.iter_mut().filter_map(|(cluster, _, frames)| frames.try_recv().ok().map(|_| *cluster));
         assert_eq!(receivers.collect::<Vec<_>>(), ["isolated"]);
+    }
+
+    #[test]
+    fn a_statement_waits_for_all_peers_in_one_copy() {
+        let sessions = Sessions::default();
+        let [(_east, mut to_east), (_west, mut to_west)] = ["east", "west"].map(|cluster| {
+            let (pending, frames) = sessions.prepare(cluster);
+            (pending.open(Carrier::Tcp, REPAIR_VERSION), frames)
+        });
+        sessions.broadcast(&SignedStatement::default());
+        assert!(Arc::ptr_eq(&to_east.try_recv().unwrap(), &to_west.try_recv().unwrap()));
     }
 
     #[test]

@@ -106,7 +106,7 @@ impl Member {
         let (pending, frames) = self.sessions.prepare(cluster);
         let hello = SessionHello { carrier: connection.carrier.into(), ..self.hello_to(cluster) };
         let hello = SessionFrame { id: 0, body: Some(Body::Hello(hello)) };
-        let frames = ReceiverStream::new(frames).map(|frame| *frame);
+        let frames = ReceiverStream::new(frames).map(Arc::unwrap_or_clone);
         let call = connection.client.session(tokio_stream::once(hello).chain(frames));
         let received = tokio::time::timeout(HELLO_TIMEOUT, receive_hello(call)).await;
         let (hello, frames) = received

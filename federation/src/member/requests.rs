@@ -15,7 +15,7 @@ use super::Member;
 use crate::{
     dialer::carrier_name,
     raft::{forwarded, network},
-    session::SessionHandle,
+    session::{self, SessionHandle},
     state::{Command, CommandResponse},
     store::{Delivery, Ingested},
 };
@@ -86,7 +86,7 @@ impl Member {
             let from = cluster.to_owned();
             tokio::spawn(async move {
                 if let Some(body) = member.handle_request(&from, request).await {
-                    let _ = responses.send(Box::new(SessionFrame { id, body: Some(body) })).await;
+                    let _ = responses.send(session::frame(id, body)).await;
                 }
             });
         }

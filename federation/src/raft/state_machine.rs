@@ -34,8 +34,6 @@ use crate::{
 const FORMAT_VERSION: u32 = 2;
 /// The bytes of statements in the log below which no snapshot is taken for their sake.
 const MIN_LOG_BYTES: usize = 128 << 10;
-/// The changes for which their receiver gets one turn. Tokio lets a task receive 128 messages in a turn.
-const CHANGES_PER_TURN: usize = 100;
 
 /// What decides when the next snapshot is due, in bytes.
 #[derive(Debug, Default)]
@@ -231,38 +229,29 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut unhandled = 0;
         while let Some((entry, responder)) = entries.try_next().await? {
             if let EntryPayload::Normal(Command::Statements { statements }) = &entry.payload {
                 self.sizes.lock().log += statements.iter().map(|statement| statement.0.len()).sum::<usize>();
             }
-            let (response, changes) = {
-                let mut applied = self.applied.write();
-                applied.last = Some(entry.log_id);
-                let known_changes = applied.state.membership_history().len();
-                let outcome = match entry.payload {
-                    EntryPayload::Blank => (CommandResponse::Applied, vec![]),
-                    EntryPayload::Normal(command) => applied.state.apply(command),
-                    EntryPayload::Membership(membership) => {
-                        applied.membership = StoredMembershipOf::<C>::new(Some(entry.log_id), membership);
-                        (CommandResponse::Applied, vec![])
-                    }
-                };
-                // Most commands are statements, which do not change the membership history.
-                if applied.state.membership_history().len() > known_changes {
-                    applied.state.check_common_history(&self.known_history).map_err(foreign_history)?;
+            let mut applied = self.applied.write();
+            applied.last = Some(entry.log_id);
+            let known_changes = applied.state.membership_history().len();
+            let (response, changes) = match entry.payload {
+                EntryPayload::Blank => (CommandResponse::Applied, vec![]),
+                EntryPayload::Normal(command) => applied.state.apply(command),
+                EntryPayload::Membership(membership) => {
+                    applied.membership = StoredMembershipOf::<C>::new(Some(entry.log_id), membership);
+                    (CommandResponse::Applied, vec![])
                 }
-                outcome
             };
-            unhandled += changes.len();
+            // Most commands are statements, which do not change the membership history.
+            if applied.state.membership_history().len() > known_changes {
+                applied.state.check_common_history(&self.known_history).map_err(foreign_history)?;
+            }
+            drop(applied);
             changes.into_iter().for_each(|change| self.notify(StateEvent::Changed(change)));
             if let Some(responder) = responder {
                 responder.send(response);
-            }
-            // A member that catches up would otherwise queue the whole log, decoded, and handle no heartbeat meanwhile.
-            while unhandled >= CHANGES_PER_TURN {
-                unhandled -= CHANGES_PER_TURN;
-                tokio::task::yield_now().await;
             }
         }
         Ok(())

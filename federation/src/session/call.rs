@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use isthmus_wire::federation::{Done, ProposeResponse, RaftRequest, RaftResponse, SessionFrame, session_frame::Body};
+use isthmus_wire::federation::{Done, ProposeResponse, RaftRequest, RaftResponse, session_frame::Body};
 use prost::Message;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -74,7 +74,7 @@ impl Sessions {
         let (sender, response) = oneshot::channel();
         // The other calls wait for a quorum or for a control plane.
         let is_answered_at_once = matches!(body, Body::Raft(_) | Body::SummaryPart(_));
-        let frame = SessionFrame { id, body: Some(body) };
+        let frame = super::frame(id, body);
         let size = frame.encoded_len();
         if size > MAX_MESSAGE_SIZE {
             return Err(CallError::TooLarge { cluster: cluster.to_owned(), size });
@@ -89,7 +89,7 @@ impl Sessions {
         {
             peer.round_trip.on_call(id, Instant::now());
         }
-        place.send(Box::new(frame));
+        place.send(frame);
         tokio::time::timeout(timeout, response).await.ok().and_then(Result::ok).ok_or_else(timed_out)
     }
 
@@ -140,7 +140,7 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_wire::federation::Carrier;
+    use isthmus_wire::federation::{Carrier, SessionFrame};
 
     use super::*;
 

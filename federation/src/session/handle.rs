@@ -1,5 +1,7 @@
 //! The local side of one session: it matches responses to calls, and removes the session when it is dropped.
 
+use std::sync::Arc;
+
 use isthmus_wire::federation::{Carrier, SessionFrame, session_frame::Body};
 use tokio::{sync::mpsc, time::Instant};
 
@@ -115,7 +117,7 @@ impl SessionHandle {
     }
 
     /// Returns a sender of frames to the other side.
-    pub(crate) fn sender(&self) -> mpsc::Sender<Box<SessionFrame>> {
+    pub(crate) fn sender(&self) -> mpsc::Sender<Arc<SessionFrame>> {
         self.session.outgoing.clone()
     }
 }

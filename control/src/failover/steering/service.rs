@@ -56,7 +56,7 @@ pub(super) struct ServiceSteering {
     /// The last decision.
     pub(super) tiers: Vec<TierDecision>,
     /// The clusters that come before the reserves in that decision; `None` if it has no reserves.
-    pub(super) before_reserves: Option<Vec<ClusterName>>,
+    pub(super) before_reserves: Option<Box<[ClusterName]>>,
     /// The cluster that gets most requests, and since when.
     pub(super) active_cluster: Option<(ClusterName, Duration)>,
     /// The policy at the last decision.
