@@ -13,7 +13,10 @@ use super::{
     FailoverByService, Finding, LocalCluster,
     context::Context,
     finding::{Kind, NO_ADDRESS},
-    inputs::{local_objects::LocalObjects, workloads::Workloads},
+    inputs::{
+        local_objects::LocalObjects,
+        workloads::{Workloads, is_of_local_mesh},
+    },
     misplaced,
     service::{
         compiled_service::{CompiledService, Services},
@@ -71,9 +74,16 @@ fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
 }
 
 /// Reports the first services for which the sidecars of a local mesh have no address left. Elsewhere they need none.
-pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, index: &ServiceIndex) -> Vec<Finding> {
+pub(super) fn missing_addresses(
+    local_cluster: &LocalCluster,
+    workloads: &Workloads,
+    services: &Services,
+    index: &ServiceIndex,
+) -> Vec<Finding> {
     let count = service_address::INDEXES.count();
-    if !workloads.need_service_addresses() {
+    // A program that serves nothing is no workload. So a cluster that only calls shows its kind by its gateways.
+    let has_local_gateways = local_cluster.gateways.iter().any(|gateway| is_of_local_mesh(gateway.ip()));
+    if !has_local_gateways && !workloads.need_service_addresses() {
         return vec![];
     }
     let finding = |name: &ServiceName, service: &CompiledService| {

@@ -93,7 +93,12 @@ impl Workloads {
 }
 
 fn has_service_addresses(workload: &Workload) -> bool {
-    service_address::on_workload(workload.address.ip(), *service_address::INDEXES.start()).is_some()
+    is_of_local_mesh(workload.address.ip())
+}
+
+/// Returns true if an address is in a range of local meshes.
+pub(crate) fn is_of_local_mesh(address: IpAddr) -> bool {
+    service_address::on_workload(address, *service_address::INDEXES.start()).is_some()
 }
 
 fn label_hash(label: &str, value: &str) -> u64 {

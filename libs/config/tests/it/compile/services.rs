@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_config::compile::{Compiled, finding::Kind};
+use isthmus_config::compile::{
+    Compiled,
+    finding::{Kind, NO_ADDRESS},
+};
 use isthmus_mesh::{
     model::{EndpointState, Resource},
     name::ServiceName,
@@ -23,6 +26,25 @@ fn a_service_keeps_its_address_when_others_are_added() {
     let details = ServiceName::new("bookinfo", "details").unwrap();
     assert_eq!(compiled.address_indexes.assigned[&details], given.assigned[&details]);
     assert_eq!(compiled.address_indexes.assigned.len(), 2);
+}
+
+#[test]
+fn a_local_cluster_without_workloads_reports_the_services_that_have_no_address() {
+    let service = |number| {
+        format!(
+            "{{apiVersion: v1, kind: Service, metadata: {{name: s{number}}}, spec: {{ports: [{{port: 80}}]}}}}\n---\n"
+        )
+    };
+    let mut west = Cluster::new("west", &[&(0..241).map(service).collect::<String>()], &[]);
+    for (gateway, expected) in [("127.2.3.1:15444", 2), ("10.96.0.7:15444", 0)] {
+        west.local_cluster.gateways = vec![gateway.parse().unwrap()];
+        let findings = west.compile().findings;
+        assert_eq!(
+            findings.iter().filter(|finding| finding.reason.contains(NO_ADDRESS)).count(),
+            expected,
+            "{gateway}"
+        );
+    }
 }
 
 #[test]
