@@ -25,7 +25,7 @@ metric_catalog! {
     /// Refused connections at the port `inbound`, `outbound` or `ingress`.
     REFUSED: IntCounterVec = "isthmus_proxy_refused_total" { port, reason };
     /// Open requests and connections that the mesh has ended: inbound ones for `policy`, `plaintext`, `untrusted`,
-    /// `without_tls`, `not_active` or `not_offered`, and outbound ones for `ruled_out`, `moved` or `lost`.
+    /// `without_tls`, `not_active` or `not_offered`, and outbound ones for `not_offered`, `ruled_out`, `moved` or `lost`.
     TERMINATED: IntCounterVec = "isthmus_proxy_terminated_total" { reason };
     /// Fetches of JWT keys: `success` or `failure`.
     JWKS_FETCHES: IntCounterVec = "isthmus_proxy_jwks_fetches_total" { result };

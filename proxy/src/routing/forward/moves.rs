@@ -135,7 +135,7 @@ impl Mover {
             // It is boxed, because most streams never move.
             if let Err(error) = Box::pin(self.relocate(driver)).await {
                 self.log_reset(driver, &error);
-                return self.count(driver, Reason::Loss, RESET);
+                return self.count(driver, Reason::Loss, Err(error.close_reason()));
             }
             pause(driver, PAUSE_AFTER_MOVE).await;
         }
@@ -224,7 +224,7 @@ impl Mover {
             };
             tracing::debug!(cluster = %self.opener.cluster, %gateway, %error, "a connection has not got a new leg");
             failed = Some(gateway);
-            let is_refused = matches!(error, LegError::Refused(_));
+            let is_refused = error.is_refusal();
             match deadline {
                 Some(deadline) if is_refused || Instant::now() >= deadline => return Err(error),
                 Some(_) => tokio::time::sleep(backoff.next()).await,
@@ -250,9 +250,9 @@ impl Mover {
         self.previous = Some(self.path.replace(leg.path, last_move));
         self.lane_review.on_move(reason, driver.stream().delivered(), Instant::now());
         let result = match leg.kind {
-            _ if !is_adopted => RESET,
-            Move::Handover => "handover",
-            Move::Repair => "repair",
+            _ if !is_adopted => Err(CloseReason::Lost),
+            Move::Handover => Ok("handover"),
+            Move::Repair => Ok("repair"),
         };
         self.count(driver, reason, result);
         Ok(())
@@ -289,13 +289,14 @@ impl Mover {
         }
     }
 
-    fn count(&self, driver: &Driver, reason: Reason, result: &str) {
+    /// Counts a move by its kind, or a reset by its reason.
+    fn count(&self, driver: &Driver, reason: Reason, result: Result<&str, CloseReason>) {
         // Pools drop their idle connections when a path fails, and nobody cares what becomes of those.
         if !driver.is_released() {
-            let labels = [self.opener.cluster.as_str(), reason.label(), result];
+            let labels = [self.opener.cluster.as_str(), reason.label(), result.unwrap_or(RESET)];
             self.worker.telemetry.borrow().metrics.moves.with_label_values(&labels).inc();
-            if result == RESET {
-                self.worker.connections.count_closed(Some(&self.service), CloseReason::Lost);
+            if let Err(close_reason) = result {
+                self.worker.connections.count_closed(Some(&self.service), close_reason);
             }
         }
     }

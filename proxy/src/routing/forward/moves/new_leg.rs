@@ -7,14 +7,14 @@ use isthmus_mesh::{model::ConnectionPool, name::ClusterName};
 use isthmus_wire::{
     frame::Kind,
     movable::{Move, Position, StreamKey},
-    tunnel::{Accept, Header, OpenResponse, Reason, Resume, ResumeResponse, open_response::Outcome},
+    tunnel::{Accept, Header, OpenResponse, Reason, Refuse, Resume, ResumeResponse, open_response::Outcome},
 };
 use tokio::{io::AsyncWriteExt, time::timeout};
 
 use super::FirstLeg;
 use crate::{
     upstream::{connect::GATEWAY_CONNECT_TIMEOUT, lifetime, path::LegPath, preface::read_frame},
-    worker::Shared,
+    worker::{Shared, close_reason::CloseReason},
 };
 
 /// Limit for the answers of the gateways and the server, beyond [`ANSWER_RTTS`] round trips.
@@ -28,12 +28,34 @@ pub(super) enum LegError {
     /// Every other way would give the same answer.
     #[error("{0}")]
     Refused(String),
+    /// The same, because the export is withdrawn.
+    #[error("{0}")]
+    NotExported(String),
     #[error(transparent)]
     Failed(#[from] io::Error),
     #[error("no local gateway has a usable path to the cluster")]
     NoPath,
     #[error("it loses one leg after the other")]
     TooManyLosses,
+}
+
+impl LegError {
+    fn of_gateway(refuse: Refuse) -> Self {
+        match refuse.reason() {
+            Reason::NotExported => Self::NotExported(refuse.detail),
+            Reason::NoEndpoint | Reason::Forbidden => Self::Refused(refuse.detail),
+            _ => failed(&refuse.detail),
+        }
+    }
+
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::NotExported(_))
+    }
+
+    /// Returns why a stream ends that gets no leg. The status warns of a lost way, and not of what an owner has asked for.
+    pub(super) fn close_reason(&self) -> CloseReason {
+        if matches!(self, Self::NotExported(_)) { CloseReason::NotOffered } else { CloseReason::Lost }
+    }
 }
 
 /// A leg that the server has adopted.
@@ -100,10 +122,7 @@ impl LegOpener {
         let answer: OpenResponse = read_frame(&mut socket, Kind::OpenResponse).await?;
         let accept = match answer.outcome {
             Some(Outcome::Accept(accept)) if accept.movable => accept,
-            Some(Outcome::Refuse(refuse)) => {
-                let is_final = matches!(refuse.reason(), Reason::NoEndpoint | Reason::NotExported | Reason::Forbidden);
-                return Err(if is_final { LegError::Refused(refuse.detail) } else { failed(&refuse.detail) });
-            }
+            Some(Outcome::Refuse(refuse)) => return Err(LegError::of_gateway(refuse)),
             _ => return Err(failed("the gateway is of an earlier release")),
         };
         let response: ResumeResponse = read_frame(&mut socket, Kind::ResumeResponse).await?;
@@ -118,4 +137,21 @@ impl LegOpener {
 
 fn failed(reason: &str) -> LegError {
     LegError::Failed(io::Error::other(reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_withdrawn_export_ends_a_stream_but_is_no_lost_way() {
+        for (reason, is_refusal, close_reason) in [
+            (Reason::NotExported, true, CloseReason::NotOffered),
+            (Reason::NoEndpoint, true, CloseReason::Lost),
+            (Reason::NoTunnel, false, CloseReason::Lost),
+        ] {
+            let error = LegError::of_gateway(Refuse { reason: reason.into(), ..Refuse::default() });
+            assert_eq!((error.is_refusal(), error.close_reason()), (is_refusal, close_reason), "{reason:?}");
+        }
+    }
 }
