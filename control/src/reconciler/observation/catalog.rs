@@ -86,6 +86,7 @@ impl Reconciler {
     pub(super) fn catalog_if_due(&mut self) -> Option<Catalog> {
         let built_at = self.now_ms();
         let sources = CatalogSources {
+            objects: self.sources.clone(),
             compiled: Arc::clone(&self.compiled),
             decisions: self.failover.resources().clone(),
             drained_version: self.snapshot_cache.snapshot().get(Drained::KEY).map(|drained| drained.version),

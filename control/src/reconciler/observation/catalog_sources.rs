@@ -8,11 +8,12 @@ use isthmus_mesh::{
     model::{RemoteCluster, Resource},
 };
 
-use crate::reconciler::compiler::Compiled;
+use crate::{objects::SourceSnapshot, reconciler::compiler::Compiled};
 
 /// What they are built from.
 #[derive(Debug, Default)]
 pub(super) struct CatalogSources {
+    pub(super) objects: Option<SourceSnapshot>,
     pub(super) compiled: Arc<Compiled>,
     pub(super) decisions: Resources,
     pub(super) drained_version: Option<u64>,
@@ -22,9 +23,22 @@ impl CatalogSources {
     /// Returns true if nothing differs but round trips. In a large mesh, one of these changes all the time.
     pub(super) fn is_equivalent(&self, earlier: &Self) -> bool {
         self.drained_version == earlier.drained_version
+            && is_same_snapshot(self.objects.as_ref(), earlier.objects.as_ref())
             && self.decisions.changes_since(&earlier.decisions, is_same).next().is_none()
             && (Arc::ptr_eq(&self.compiled, &earlier.compiled) || is_equivalent(&self.compiled, &earlier.compiled))
     }
+}
+
+/// A rejected file changes nothing that is compiled, and only the API server counts revisions.
+fn is_same_snapshot(new: Option<&SourceSnapshot>, old: Option<&SourceSnapshot>) -> bool {
+    let Some((new, old)) = new.zip(old) else { return new.is_none() && old.is_none() };
+    let SourceSnapshot { loaded, revision, objects, invalid, skipped, texts, topology: _ } = new;
+    *loaded == old.loaded
+        && *revision == old.revision
+        && Arc::ptr_eq(objects, &old.objects)
+        && Arc::ptr_eq(invalid, &old.invalid)
+        && Arc::ptr_eq(skipped, &old.skipped)
+        && texts.changes_since(&old.texts, Arc::ptr_eq).next().is_none()
 }
 
 fn is_equivalent(new: &Compiled, old: &Compiled) -> bool {
@@ -57,6 +71,15 @@ mod tests {
     fn sources(revision: u64, clusters: &[(&str, u64)]) -> CatalogSources {
         let compiled = Compiled { revision, resources: resources(clusters), ..Compiled::default() };
         CatalogSources { compiled: Arc::new(compiled), ..CatalogSources::default() }
+    }
+
+    #[test]
+    fn a_change_of_rejected_files_counts_although_it_compiles_to_the_same() {
+        let with = |objects| CatalogSources { objects: Some(objects), ..CatalogSources::default() };
+        let objects = SourceSnapshot::default();
+        let earlier = with(objects.clone());
+        assert!(with(objects.clone()).is_equivalent(&earlier));
+        assert!(!with(SourceSnapshot { invalid: Arc::default(), ..objects }).is_equivalent(&earlier));
     }
 
     #[test]
