@@ -51,7 +51,14 @@ impl TestMesh {
         eventually("both gateways are used", || async {
             http::ok(mesh.explicit_proxy(), URL).await?;
             let open = (mesh.first.streams("first"), mesh.second.streams("first"));
-            if open.0 > 0 && open.1 > 0 { Ok(()) } else { Err(format!("{open:?}")) }
+            match open {
+                (1.., 1..) => return Ok(()),
+                // If one gateway answered late, the other has got both warm connections, and the sidecar needs no third.
+                (2.., 0) => mesh.first.close_streams().await,
+                (0, 2..) => mesh.second.close_streams().await,
+                _ => {}
+            }
+            Err(format!("{open:?}"))
         })
         .await;
         mesh

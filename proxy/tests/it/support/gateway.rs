@@ -52,6 +52,8 @@ struct Shared {
     version: AtomicU32,
     /// True if answers take longer than any stream waits that is not a last resort.
     is_slow: AtomicBool,
+    /// Ends the open streams. Each has a receiver.
+    closing: watch::Sender<()>,
 }
 
 impl Drop for Gateway {
@@ -76,6 +78,7 @@ impl Gateway {
             updates,
             version: AtomicU32::new(2),
             is_slow: AtomicBool::new(false),
+            closing: watch::Sender::new(()),
         });
         let (killed, frozen, shared_by_task) = (watch::Sender::new(false), watch::Sender::new(false), shared.clone());
         let (kills, freezes) = (killed.clone(), frozen.clone());
@@ -156,6 +159,17 @@ impl Gateway {
     /// Returns the number of open streams over a tunnel.
     pub fn streams(&self, tunnel: &str) -> usize {
         self.shared.open.lock().unwrap().get(tunnel).copied().unwrap_or_default()
+    }
+
+    /// Closes the open streams, and returns when they no longer count as open.
+    pub async fn close_streams(&self) {
+        loop {
+            self.shared.closing.send_replace(());
+            // A stream that begins meanwhile has missed the signal.
+            if tokio::time::timeout(UPDATE_INTERVAL, self.shared.closing.closed()).await.is_ok() {
+                return;
+            }
+        }
     }
 
     /// Returns the number of streams that were requested so far.
@@ -240,6 +254,7 @@ async fn serve(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
         return tokio::io::copy(&mut tcp, &mut tokio::io::sink()).await.ok().map(drop);
     }
     let (id, address) = shared.endpoint(&header)?;
+    let mut closing = shared.closing.subscribe();
     let open = Open::new(shared);
     let (endpoint_id, gateway, tunnel) = (id.into(), "far".into(), open.1.clone());
     let accept = Accept { endpoint_id, zone: "a".into(), gateway, tunnel, ..Accept::default() };
@@ -248,7 +263,10 @@ async fn serve(mut tcp: TcpStream, shared: &Shared) -> Option<()> {
     tcp.set_nodelay(true).and(endpoint.set_nodelay(true)).ok()?;
     tcp.write_all(&frame::encode(Kind::OpenResponse, &answer).ok()?).await.ok()?;
     endpoint.write_all(&buffer).await.ok()?;
-    tokio::io::copy_bidirectional(&mut tcp, &mut endpoint).await.ok().map(drop)
+    tokio::select! {
+        copied = tokio::io::copy_bidirectional(&mut tcp, &mut endpoint) => copied.ok().map(drop),
+        _ = closing.changed() => None,
+    }
 }
 
 fn up(cluster: &str) -> PathUpdate {
