@@ -80,8 +80,9 @@ pub fn answer(store: &StatementStore, request: &RepairRequest) -> RepairResponse
             response.more = true;
             break;
         }
-        size += statement.bytes.len();
-        response.statements.extend(statement.decode());
+        let Some(statement) = statement.decode() else { continue };
+        size += statement.encoded_len();
+        response.statements.push(statement);
     }
     response
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use aws_lc_rs::digest::{Context, SHA256};
+use isthmus_types::statement::compressed::Compressed;
 use isthmus_wire::federation::SignedStatement;
 use parking_lot::Mutex;
 use prost::Message;
@@ -39,9 +40,11 @@ impl Hash {
 /// An encoded statement that its cluster has signed. That says nothing about its extension.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Verified {
-    /// The hash of the federation key and of `bytes`.
+    /// The hash of the federation key and of the bytes.
     hash: Hash,
-    pub(crate) bytes: Box<[u8]>,
+    /// The statement's key, which the maps of the store and of the Raft state share.
+    pub(super) key: Arc<str>,
+    bytes: Compressed,
     pub(crate) is_deletion: bool,
 }
 
@@ -54,8 +57,9 @@ impl Verified {
     }
 
     /// Adds a statement that the caller has verified with this federation key.
-    pub(super) fn intern(bytes: &[u8], key: &[u8], is_deletion: bool) -> Arc<Self> {
-        let verified = Arc::new(Self { hash: Hash::of([key, bytes]), bytes: bytes.into(), is_deletion });
+    pub(super) fn intern(key: &str, bytes: &[u8], federation_key: &[u8], is_deletion: bool) -> Arc<Self> {
+        let hash = Hash::of([federation_key, bytes]);
+        let verified = Arc::new(Self { hash, key: key.into(), bytes: Compressed::new(bytes), is_deletion });
         IN_USE.lock().insert(verified.fingerprint(), Arc::downgrade(&verified));
         verified
     }
@@ -67,11 +71,16 @@ impl Verified {
 
     /// Returns true if it was verified with this federation key.
     pub(super) fn is_signed_by(&self, key: &[u8]) -> bool {
-        self.hash == Hash::of([key, &self.bytes])
+        self.bytes().is_some_and(|bytes| self.hash == Hash::of([key, &bytes]))
+    }
+
+    /// Returns the statement as it was encoded.
+    pub(super) fn bytes(&self) -> Option<Vec<u8>> {
+        self.bytes.decompress()
     }
 
     pub(crate) fn decode(&self) -> Option<SignedStatement> {
-        SignedStatement::decode(&*self.bytes).ok()
+        SignedStatement::decode(self.bytes()?.as_slice()).ok()
     }
 }
 
@@ -91,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_statement_is_shared_under_its_own_key_for_as_long_as_it_is_used() {
-        let first = Verified::intern(b"statement", b"key", false);
+        let first = Verified::intern("card", b"statement", b"key", false);
         assert!(Arc::ptr_eq(&first, &Verified::find(b"statement", b"key").unwrap()));
         assert_eq!(Verified::find(b"statement", b"another key"), None);
         let fingerprint = first.fingerprint();

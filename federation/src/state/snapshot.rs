@@ -4,7 +4,10 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_wire::signing::MAX_BATCH;
-use serde::{Deserialize, Serialize, Serializer, ser::SerializeStruct};
+use serde::{
+    Deserialize, Serialize, Serializer,
+    ser::{Error as _, SerializeSeq, SerializeStruct},
+};
 
 use super::{Blob, Change, Command, State, statements};
 
@@ -25,7 +28,12 @@ struct Statements<'a>(&'a State);
 impl Serialize for Statements<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let all = self.0.statements.values().flat_map(statements::ClusterStatements::all);
-        serializer.collect_seq(all.map(|(_, statement)| STANDARD.encode(&statement.bytes)))
+        let mut list = serializer.serialize_seq(None)?;
+        for (_, statement) in all {
+            let bytes = statement.bytes().ok_or_else(|| S::Error::custom("a statement is damaged in memory"))?;
+            list.serialize_element(&STANDARD.encode(bytes))?;
+        }
+        list.end()
     }
 }
 

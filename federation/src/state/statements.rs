@@ -35,7 +35,8 @@ impl Update {
             known => known,
         };
         let write = verified_write(statement, key)?;
-        let verified = known.unwrap_or_else(|| Verified::intern(encoded, key, write == lww_map::Write::Delete));
+        let is_deletion = write == lww_map::Write::Delete;
+        let verified = known.unwrap_or_else(|| Verified::intern(&statement.key, encoded, key, is_deletion));
         let epoch_keys = if let lww_map::Write::Epoch(keys) = write { Some(keys) } else { None };
         Some(Self { verified, epoch_keys })
     }
@@ -48,7 +49,7 @@ impl ClusterStatements {
         let key = &statement.key;
         let version = version_of(statement);
         let Some(keys) = epoch_keys else {
-            return self.replace(key, verified, |map, value| map.write(key, version, lww_map::Write::Value(value)));
+            return self.replace(key, verified, |map, value| map.insert(Arc::clone(&value.key), version, value));
         };
         let outcome = self.by_key.write(key, version, lww_map::Write::Epoch(keys));
         if outcome == Outcome::Applied {
@@ -88,7 +89,8 @@ impl ClusterStatements {
         for (_, verified) in earlier.all() {
             if let Some(key) = signer(verified)
                 && let Some(statement) = verified.decode()
-                && let Some(update) = Update::verify(&statement, &verified.bytes, key)
+                && let Some(bytes) = verified.bytes()
+                && let Some(update) = Update::verify(&statement, &bytes, key)
             {
                 self.apply(&statement, update);
             }
@@ -118,7 +120,7 @@ impl ClusterStatements {
     /// Returns true if this very statement is the latest under its key. It was verified when it was applied.
     pub(crate) fn has_exactly(&self, statement: &SignedStatement) -> bool {
         self.version(&statement.key) == Some(version_of(statement))
-            && self.get(&statement.key).is_some_and(|latest| *latest.bytes == *statement.encode_to_vec())
+            && self.get(&statement.key).and_then(Verified::bytes) == Some(statement.encode_to_vec())
     }
 
     /// Returns the highest version of any statement.

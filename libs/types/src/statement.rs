@@ -2,6 +2,7 @@
 //! this module has the content.
 
 pub mod annex;
+pub mod compressed;
 pub mod content_index;
 pub mod extension;
 pub mod lww_map;

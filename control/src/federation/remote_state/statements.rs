@@ -71,7 +71,7 @@ impl ClusterStatements {
         let outcome = if completes {
             self.latest.complete(&key, version, verified)
         } else {
-            self.latest.write(&key, version, Write::Value(verified))
+            self.latest.insert(shared.share_key(&key), version, verified)
         };
         let has_changed = match content {
             _ if outcome == Outcome::Stale => return Applied::Stale,

@@ -1,14 +1,10 @@
 //! A verified statement, as control keeps it.
 
-use std::{io::Read as _, sync::Arc};
+use std::sync::Arc;
 
-use flate2::{
-    Compression,
-    bufread::{DeflateDecoder, DeflateEncoder},
-};
 use isthmus_mesh::{
     name::{ClusterName, MeshDomain},
-    statement::{Content, Version, extension::Encoded, packed::PackedContent},
+    statement::{Content, Version, compressed::Compressed, extension::Encoded, packed::PackedContent},
 };
 use isthmus_wire::federation::SignedStatement;
 
@@ -20,40 +16,38 @@ pub(super) enum Stored {
     /// An export or a summary.
     Packed(PackedContent),
     /// The keys of an epoch, as compressed JSON. They repeat those of all other statements, and are seldom read.
-    Epoch(Arc<[u8]>),
+    Epoch(Compressed),
     Other(Arc<Content>),
 }
 
 impl Stored {
     pub(super) fn new(content: &Content) -> Self {
         let compact = match content {
-            Content::Epoch { keys } => compress(keys).map(Self::Epoch),
+            Content::Epoch { keys } => serde_json::to_vec(keys).ok().map(|json| Self::Epoch(Compressed::new(&json))),
             _ => PackedContent::new(content).map(Self::Packed),
         };
         // Unlike a decoded value, its clone has no spare capacity.
         compact.unwrap_or_else(|| Self::Other(Arc::new(content.clone())))
     }
 
+    /// Returns the key of its statement, in memory that it has already if it can.
+    pub(super) fn share_key(&self, key: &str) -> Arc<str> {
+        match self {
+            Self::Packed(packed) => Arc::clone(packed.key()),
+            Self::Epoch(_) | Self::Other(_) => key.into(),
+        }
+    }
+
     pub(super) fn unpack(&self) -> Option<Arc<Content>> {
         match self {
             Self::Packed(packed) => packed.unpack().map(Arc::new),
-            Self::Epoch(compressed) => decompress(compressed).map(|keys| Arc::new(Content::Epoch { keys })),
+            Self::Epoch(json) => {
+                let keys = serde_json::from_slice(&json.decompress()?).ok()?;
+                Some(Arc::new(Content::Epoch { keys }))
+            }
             Self::Other(content) => Some(Arc::clone(content)),
         }
     }
-}
-
-fn compress(keys: &[String]) -> Option<Arc<[u8]>> {
-    let json = serde_json::to_vec(keys).ok()?;
-    let mut compressed = vec![];
-    DeflateEncoder::new(json.as_slice(), Compression::fast()).read_to_end(&mut compressed).ok()?;
-    Some(compressed.into())
-}
-
-fn decompress(compressed: &[u8]) -> Option<Vec<String>> {
-    let mut json = vec![];
-    DeflateDecoder::new(compressed).read_to_end(&mut json).ok()?;
-    serde_json::from_slice(&json).ok()
 }
 
 /// The content of a statement, and what else it takes to write the statement as it was signed.
@@ -119,12 +113,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_epoch_takes_a_fraction_of_its_keys_and_returns_whole() {
+    fn an_epoch_is_compressed_and_returns_whole() {
         let keys: Vec<_> = (0..1000).map(|number| format!("export/shop/service-{number}")).collect();
-        let size: usize = keys.iter().map(String::len).sum();
         let epoch = Content::Epoch { keys };
         let stored = Stored::new(&epoch);
-        assert!(matches!(&stored, Stored::Epoch(compressed) if compressed.len() < size / 3));
+        assert!(matches!(stored, Stored::Epoch(_)));
         assert_eq!(stored.unpack().as_deref(), Some(&epoch));
     }
 }

@@ -5,7 +5,10 @@
 //! not in the list are deleted; the others keep their value until the new epoch writes them again. Deleted keys are
 //! remembered with their version, so that an older statement that arrives late does not restore them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::statement::{Content, Version};
 
@@ -32,7 +35,7 @@ pub enum Write<T> {
 /// The statements of one cluster, by key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LwwMap<T = Content> {
-    entries: BTreeMap<String, (Version, Option<T>)>,
+    entries: BTreeMap<Arc<str>, (Version, Option<T>)>,
     /// The version at which the current epoch began.
     epoch: Version,
     /// The keys that the current epoch began with, and that have no entry yet. Other keys would be in memory twice.
@@ -53,20 +56,25 @@ impl<T> LwwMap<T> {
     pub fn write(&mut self, key: &str, version: Version, write: Write<T>) -> Outcome {
         match write {
             Write::Epoch(keys) => self.begin_epoch(version, keys),
-            Write::Value(value) => self.set(key, version, Some(value)),
-            Write::Delete => self.set(key, version, None),
+            Write::Value(value) => self.insert(key.into(), version, value),
+            Write::Delete => self.set(key.into(), version, None),
         }
     }
 
-    fn set(&mut self, key: &str, version: Version, value: Option<T>) -> Outcome {
-        let known = self.entries.get(key).map(|(known, _)| *known);
+    /// Writes a value under a key whose memory the map shares with the caller.
+    pub fn insert(&mut self, key: Arc<str>, version: Version, value: T) -> Outcome {
+        self.set(key, version, Some(value))
+    }
+
+    fn set(&mut self, key: Arc<str>, version: Version, value: Option<T>) -> Outcome {
+        let known = self.entries.get(&key).map(|(known, _)| *known);
         // Written before the current epoch, which does not have the key any more.
-        let is_outdated = version.epoch < self.epoch.epoch && known.is_none() && !self.keys.contains(key);
+        let is_outdated = version.epoch < self.epoch.epoch && known.is_none() && !self.keys.contains(&*key);
         if is_outdated || known.is_some_and(|known| known >= version) {
             return Outcome::Stale;
         }
-        self.keys.remove(key);
-        self.entries.insert(key.to_owned(), (version, value));
+        self.keys.remove(&*key);
+        self.entries.insert(key, (version, value));
         self.highest = self.highest.max(version);
         Outcome::Applied
     }
@@ -76,8 +84,8 @@ impl<T> LwwMap<T> {
             return Outcome::Stale;
         }
         let mut keys: BTreeSet<String> = keys.into_iter().collect();
-        self.entries.retain(|key, (written, _)| written.epoch >= version.epoch || keys.contains(key));
-        keys.retain(|key| !self.entries.contains_key(key));
+        self.entries.retain(|key, (written, _)| written.epoch >= version.epoch || keys.contains(&**key));
+        keys.retain(|key| !self.entries.contains_key(key.as_str()));
         self.epoch = version;
         self.keys = keys;
         self.highest = self.highest.max(version);
@@ -113,7 +121,7 @@ impl<T> LwwMap<T> {
 
     /// Returns all values in the order of their keys.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Version, &T)> {
-        self.entries.iter().filter_map(|(key, (version, value))| Some((key.as_str(), *version, value.as_ref()?)))
+        self.entries.iter().filter_map(|(key, (version, value))| Some((&**key, *version, value.as_ref()?)))
     }
 
     /// Returns the highest version of any statement.

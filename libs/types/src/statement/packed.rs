@@ -1,4 +1,4 @@
-//! An export or a summary in little more memory than its bytes.
+//! An export or a summary in less memory than its bytes.
 //!
 //! A control plane keeps these statements of all clusters, and reads one only while it compiles its service. As a
 //! [`Content`], with its maps and sets, each takes several times the memory of its JSON.
@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::{Content, EXPORT_PREFIX, Export, SUMMARY_PREFIX, Summary};
+use super::{Content, EXPORT_PREFIX, Export, SUMMARY_PREFIX, Summary, compressed::Compressed};
 
-/// An export or a summary as JSON, with its extension. Clones share the text.
+/// An export or a summary as compressed JSON, with its extension. Clones share their memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedContent {
     key: Arc<str>,
-    json: Arc<str>,
+    json: Compressed,
 }
 
 impl PackedContent {
@@ -21,12 +21,12 @@ impl PackedContent {
     #[must_use]
     pub fn new(content: &Content) -> Option<Self> {
         let json = match content {
-            Content::Export(export) => serde_json::to_string(export),
-            Content::Summary(summary) => serde_json::to_string(summary),
+            Content::Export(export) => serde_json::to_vec(export),
+            Content::Summary(summary) => serde_json::to_vec(summary),
             _ => return None,
         };
         // Neither type has a map with keys other than texts, which is the only thing that JSON cannot hold.
-        Some(Self { key: content.key().into(), json: json.ok()?.into() })
+        Some(Self { key: content.key().into(), json: Compressed::new(&json.ok()?) })
     }
 
     /// Returns the key of its statement.
@@ -54,7 +54,10 @@ impl PackedContent {
     }
 
     fn parse_under<T: DeserializeOwned>(&self, prefix: &str) -> Option<T> {
-        self.key.starts_with(prefix).then(|| serde_json::from_str(&self.json).ok()).flatten()
+        if !self.key.starts_with(prefix) {
+            return None;
+        }
+        serde_json::from_slice(&self.json.decompress()?).ok()
     }
 }
 
