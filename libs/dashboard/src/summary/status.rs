@@ -106,6 +106,8 @@ impl Content for Status {
             }
         }
         ReportedProblem::limit(&mut status.problems);
+        // Inserting in order leaves the nodes of a map half empty, and collecting fills them.
+        status.peers = status.peers.into_iter().collect();
         Ok(status)
     }
 
