@@ -288,9 +288,14 @@ impl Sessions {
 
     /// Sends a new statement, received from `from`, to the members that cannot reach its cluster.
     pub(crate) fn relay(&self, from: &str, statement: &SignedStatement) {
-        for cluster in self.relay_targets(&statement.cluster).iter().filter(|cluster| cluster.as_str() != from) {
-            self.send_to(cluster, &Body::Delta(statement.clone()));
+        let mut targets = self.relay_targets(&statement.cluster);
+        targets.retain(|cluster| cluster != from);
+        if targets.is_empty() {
+            return;
         }
+        let frame = frame(0, Body::Delta(statement.clone()));
+        let peers = self.peers.lock();
+        targets.iter().filter_map(|cluster| peers.get(cluster)).for_each(|peer| peer.send(&frame));
     }
 
     /// Tells the connected members from which clusters this one receives directly, unless they were told this very list.
