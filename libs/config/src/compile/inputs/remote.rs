@@ -44,8 +44,17 @@ impl Remote {
         self.contents.packed_export(service).filter(|_| self.contents.has_summaries(service))
     }
 
-    fn has_same_export(&self, other: &Self, service: &ServiceName) -> bool {
+    /// Returns true if a service differs only in its numbers of endpoints. A proxy that misses such a change, because
+    /// control has failed before it compiled it, can still call the cluster.
+    fn differs_only_in_numbers(&self, other: &Self, service: &ServiceName) -> bool {
         self.served_export(service).is_some_and(|export| other.served_export(service) == Some(export))
+            && self.groups(service).eq(other.groups(service))
+    }
+
+    /// Returns what a proxy must know of the groups of a service to call them.
+    fn groups(&self, service: &ServiceName) -> impl Iterator<Item = impl PartialEq> {
+        let summaries = self.contents.summaries(service).into_iter();
+        summaries.map(|one| (one.zone, one.group, one.identities, one.count.ready > 0))
     }
 }
 
@@ -57,7 +66,7 @@ fn cluster_info(contents: &ContentIndex) -> Option<&ClusterInfo> {
 pub(crate) struct RemoteChange {
     pub(crate) service: ServiceName,
     pub(crate) cluster: ClusterName,
-    /// True if only its endpoints or the round trip have changed.
+    /// True if only its numbers of endpoints or the round trip have changed.
     pub(crate) is_routine: bool,
 }
 
@@ -197,7 +206,7 @@ impl Remotes {
             services.sort();
             services.dedup();
             changes.extend(services.into_iter().map(|service| RemoteChange {
-                is_routine: alike.is_some_and(|(old, new)| old.has_same_export(new, &service)),
+                is_routine: alike.is_some_and(|(old, new)| old.differs_only_in_numbers(new, &service)),
                 service,
                 cluster: cluster.clone(),
             }));
@@ -231,5 +240,46 @@ impl Remotes {
     /// Returns the names of all services that any cluster exports.
     pub(crate) fn services(&self) -> impl Iterator<Item = &ServiceName> {
         self.exporters.keys()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns a cluster that exports `shop/db` with one group, whose summary has these fields.
+    fn cluster_with(fields: &Value) -> Remote {
+        let export = json!({"kind": "export", "service": "shop/db", "ports": []});
+        let mut summary = json!({
+            "kind": "summary", "service": "shop/db", "zone": "a", "group": "g", "labels": {}, "weight": 1,
+            "identities": ["spiffe://east.mesh.test/ns/shop/sa/db"], "count": count(1),
+        });
+        summary.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let contents = [export, summary].into_iter().map(|json| Arc::new(serde_json::from_value(json).unwrap()));
+        Remote {
+            trust_domain: "east.mesh.test".parse().unwrap(),
+            stale: false,
+            rtt_us: 0,
+            properties: Arc::default(),
+            contents: Arc::new(contents.collect()),
+        }
+    }
+
+    fn count(ready: u32) -> Value {
+        json!({"ready": ready, "draining": 0, "unready": 1, "unknown": 0})
+    }
+
+    #[test]
+    fn a_change_that_a_first_call_depends_on_is_not_routine() {
+        let service = ServiceName::new("shop", "db").unwrap();
+        let before = cluster_with(&json!({}));
+        let is_routine = |fields| before.differs_only_in_numbers(&cluster_with(&fields), &service);
+        assert!(is_routine(json!({"count": count(5), "weight": 5})));
+        assert!(!is_routine(json!({"count": count(0)})));
+        assert!(!is_routine(json!({"identities": ["spiffe://east.mesh.test/ns/shop/sa/other"]})));
+        assert!(!is_routine(json!({"group": "h"})));
+        assert!(!is_routine(json!({"zone": "b"})));
     }
 }
