@@ -15,10 +15,12 @@
 //! | `responder`, `revisions` | who may ask what; the digests that tell others to ask again |
 //! | `selection` | which clusters are asked |
 //! | `peer`, `download` | what one cluster has answered and still has to answer; the findings that its summary leaves out |
-//! | `changes`, `judgement`, `gap` | which changes matter; one pass over all needs and calls; what it could not check |
+//! | `changes`, `agenda` | which changes matter; which services a pass looks at |
+//! | `judgement`, `gap` | one pass over all needs and calls; what it could not check |
 //! | `rehearser` | when to judge and when to ask, as a state machine without I/O |
 //! | `task`, `handle` | its I/O; how other tasks reach it |
 
+mod agenda;
 mod changes;
 mod download;
 mod gap;

@@ -25,6 +25,19 @@ pub(super) enum Changes {
     Any,
 }
 
+impl Changes {
+    /// Adds later changes.
+    pub(super) fn and(self, later: Self) -> Self {
+        match (self, later) {
+            (Self::Of(mut services), Self::Of(more)) => {
+                services.extend(more);
+                Self::Of(services)
+            }
+            _ => Self::Any,
+        }
+    }
+}
+
 /// Returns `None` if `new` need not be judged, because `old` was.
 pub(super) fn between(old: &RehearsalInputs, new: &RehearsalInputs) -> Option<Changes> {
     let has_same_clusters = old.remote.memberships.keys().eq(new.remote.memberships.keys())

@@ -14,10 +14,12 @@ use isthmus_mesh::{
 };
 
 use super::{
+    agenda::Agenda,
     gap::Gap,
     protocol::{Content, MAX_QUERY_BYTES, Query, encoded_size},
     selection::Selection,
 };
+use crate::reconciler::RehearsalInputs;
 
 /// The findings that the needs of one cluster may cause. So a cluster that lies crowds out no other.
 const MAX_FINDINGS_OF_SOURCE: usize = 1000;
@@ -41,7 +43,7 @@ pub(super) struct Judgement {
 }
 
 impl Judgement {
-    pub(super) fn new(selection: Selection<'_>) -> Self {
+    pub(super) fn new(selection: Selection<'_>, agenda: &Agenda) -> Self {
         let mut pass = Pass {
             selection,
             configuration: &selection.inputs.configuration,
@@ -50,15 +52,14 @@ impl Judgement {
             result: Self::default(),
         };
         pass.rehearse_local_calls();
-        for service in selection.inputs.exports() {
-            pass.rehearse_as_standby(service);
+        for (service, exporters) in &agenda.shared_exports {
+            pass.rehearse_as_standby(service, exporters);
         }
         pass.result
     }
 
     /// Returns the part of the cluster's summary.
-    pub(super) fn summary(&self, selection: Selection<'_>, revision: u64) -> summary::Rehearsal {
-        let inputs = selection.inputs;
+    pub(super) fn summary(&self, inputs: &RehearsalInputs, agenda: &Agenda, revision: u64) -> summary::Rehearsal {
         let mut summary = summary::Rehearsal::default();
         summary.revision = Some(revision);
         summary.findings = self.findings.iter().cloned().collect();
@@ -68,7 +69,8 @@ impl Judgement {
         summary.accepted =
             inputs.accepted.services().map(|(service, reason)| (service.to_string(), reason.to_owned())).collect();
         summary.dependencies = Dependencies::new(&self.called, &self.dependencies, &self.compared, &self.asked);
-        for (service, failover) in inputs.failover.iter() {
+        for service in &agenda.with_exclusions {
+            let Some(failover) = inputs.failover.get(service) else { continue };
             summary.note_exclusions(service, &failover.tier_list);
         }
         summary.limited()
@@ -97,9 +99,8 @@ impl Pass<'_> {
         }
     }
 
-    fn rehearse_as_standby(&mut self, service: &ServiceName) {
-        let exporters: Vec<_> = self.selection.inputs.exporters(service).collect();
-        let sources = self.selection.sources(service, &exporters);
+    fn rehearse_as_standby(&mut self, service: &ServiceName, exporters: &[ClusterName]) {
+        let sources = self.selection.sources(service, exporters);
         // The exporters of a service mostly make the same calls, which are counted once.
         let calls = sources.iter().map(|source| self.rehearse_in_place_of(source, service)).max();
         self.result.checked_calls += calls.unwrap_or_default();

@@ -11,6 +11,7 @@ use isthmus_dashboard::summary::Part;
 use isthmus_mesh::{failover::token_bucket::TokenBucket, name::ClusterName};
 
 use super::{
+    agenda::Agenda,
     changes::{self, Changes},
     download::Download,
     judgement::Judgement,
@@ -18,7 +19,7 @@ use super::{
     peer::{Announcement, Peer},
     protocol::{Request, Response},
     responder::Responder,
-    revisions::{Reviser, Revisions},
+    revisions::Reviser,
     selection::{Predecessors, Selection},
 };
 use crate::reconciler::RehearsalInputs;
@@ -40,8 +41,9 @@ pub(super) struct Summaries {
 /// The rehearsal of one cluster.
 pub(super) struct Rehearser {
     inputs: Option<RehearsalInputs>,
-    /// `None` after a change of the inputs.
-    revisions: Option<Arc<Revisions>>,
+    /// How the inputs have changed since the last pass.
+    changes: Option<Changes>,
+    agenda: Agenda,
     reviser: Reviser,
     predecessors: Arc<Predecessors>,
     peers: BTreeMap<ClusterName, Peer>,
@@ -56,7 +58,8 @@ impl Rehearser {
     pub(super) fn new(stored: StoredNeeds) -> Self {
         Self {
             inputs: None,
-            revisions: None,
+            changes: None,
+            agenda: Agenda::default(),
             reviser: Reviser::new(),
             predecessors: Arc::default(),
             peers: stored.iter().map(|(cluster, needs)| (cluster.clone(), Peer::with_needs(needs.clone()))).collect(),
@@ -71,8 +74,7 @@ impl Rehearser {
     /// Takes the current state of the local cluster and of the others.
     pub(super) fn update(&mut self, inputs: RehearsalInputs, summaries: Summaries) {
         if let Some(changes) = self.inputs.as_ref().map_or(Some(Changes::Any), |last| changes::between(last, &inputs)) {
-            self.reviser.forget(&changes);
-            self.revisions = None;
+            self.changes = self.changes.take().into_iter().chain([changes]).reduce(Changes::and);
             self.has_news = true;
         }
         let members = &inputs.remote.memberships;
@@ -84,7 +86,7 @@ impl Rehearser {
         self.has_news |= self.predecessors != summaries.predecessors;
         self.predecessors = summaries.predecessors;
         // The answers would be the same, but the old inputs would keep a second copy of the configuration alive.
-        if let Some(responder) = self.responder.as_mut().filter(|_| self.revisions.is_some()) {
+        if let Some(responder) = self.responder.as_mut().filter(|_| self.changes.is_none()) {
             responder.inputs = inputs.clone();
         }
         self.inputs = Some(inputs);
@@ -95,17 +97,21 @@ impl Rehearser {
         self.has_news
     }
 
-    /// Judges all needs and calls, and notes what has to be asked. Only this walks over all services.
+    /// Judges all needs and calls, and notes what has to be asked.
     pub(super) fn judge(&mut self) {
         self.has_news = false;
         let Some(inputs) = &self.inputs else { return };
-        let revisions = self.revisions.get_or_insert_with(|| Arc::new(self.reviser.revisions(inputs)));
+        if let Some(changes) = self.changes.take() {
+            self.reviser.update(inputs, &changes);
+            self.agenda.update(inputs, &changes);
+        }
+        let revisions = self.reviser.revisions().clone();
         let selection = Selection { inputs, peers: &self.peers, predecessors: &self.predecessors };
-        let mut judgement = Judgement::new(selection);
+        let mut judgement = Judgement::new(selection, &self.agenda);
         self.responder = Some(Responder {
             inputs: inputs.clone(),
-            revisions: Arc::clone(revisions),
-            summary: Part::new(judgement.summary(selection, revisions.cluster)),
+            summary: Part::new(judgement.summary(inputs, &self.agenda, revisions.cluster)),
+            revisions,
             findings: judgement.findings.into_iter().collect(),
         });
         let kept: Vec<_> = self.peers.keys().map(|cluster| selection.irreplaceable(cluster)).collect();
@@ -176,5 +182,19 @@ impl Rehearser {
     /// Returns true if a cluster has failed to answer several times in a row.
     pub(super) fn is_failing(&self, cluster: &ClusterName) -> bool {
         self.peers.get(cluster).is_some_and(Peer::is_stale)
+    }
+}
+
+#[cfg(test)]
+impl Rehearser {
+    /// Panics if following the changes has given another result than a look at all services.
+    pub(super) fn assert_no_change_is_missed(&self) {
+        let inputs = self.inputs.as_ref().unwrap();
+        let mut agenda = Agenda::default();
+        agenda.update(inputs, &Changes::Any);
+        assert_eq!(self.agenda, agenda);
+        let mut reviser = self.reviser.clone();
+        reviser.update(inputs, &Changes::Any);
+        assert_eq!(self.reviser.revisions(), reviser.revisions());
     }
 }

@@ -16,7 +16,7 @@ use crate::reconciler::RehearsalInputs;
 #[derive(Clone)]
 pub(super) struct Responder {
     pub(super) inputs: RehearsalInputs,
-    pub(super) revisions: Arc<Revisions>,
+    pub(super) revisions: Revisions,
     pub(super) summary: Part<Rehearsal>,
     /// All findings, also those that the summary leaves out.
     pub(super) findings: Arc<[Finding]>,

@@ -9,58 +9,96 @@ use std::{
 use isthmus_mesh::{
     model::{Resource, Sidecars, filter::Filters, ingress, istio, security::Security},
     name::ServiceName,
+    persistent_map::PersistentMap,
 };
 use serde::Serialize;
 
 use super::changes::Changes;
 use crate::reconciler::RehearsalInputs;
 
-/// The revisions of the local cluster.
+/// The revisions of the local cluster. Clones share their memory.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Revisions {
-    /// The digest of `services`. The summary announces it.
+    /// The XOR of the revisions of all services. The summary announces it.
     pub(super) cluster: u64,
     /// The revision of each exported service.
-    pub(super) services: BTreeMap<ServiceName, u64>,
+    pub(super) services: PersistentMap<ServiceName, u64>,
 }
 
-/// Makes the revisions. It remembers a digest of each service, so that one change does not encode all services again.
+impl Revisions {
+    fn set(&mut self, service: &ServiceName, revision: Option<u64>) {
+        let earlier = match revision {
+            Some(revision) => self.services.insert(service.clone(), revision),
+            None => self.services.remove(service),
+        };
+        self.cluster ^= earlier.unwrap_or_default() ^ revision.unwrap_or_default();
+    }
+
+    fn has_namespace(&self, namespace: &str) -> bool {
+        let first = self.services.range(ServiceName::lower_bound(namespace)..).next();
+        first.is_some_and(|(service, _)| service.namespace() == namespace)
+    }
+}
+
+/// Keeps the revisions current, at the cost of what has changed.
+#[derive(Clone)]
 pub(super) struct Reviser {
     key: RandomState,
-    /// What the revision of a service depends on, apart from the policies of its namespace and of the mesh.
-    digests: BTreeMap<ServiceName, u64>,
+    /// The digest of the mesh's policies.
+    of_mesh: u64,
+    /// The digests of the policies of the namespaces that have exports.
+    of_namespaces: BTreeMap<String, u64>,
+    revisions: Revisions,
 }
 
 impl Reviser {
     pub(super) fn new() -> Self {
-        Self { key: RandomState::new(), digests: BTreeMap::new() }
+        Self { key: RandomState::new(), of_mesh: 0, of_namespaces: BTreeMap::new(), revisions: Revisions::default() }
     }
 
-    /// Forgets the digests that changes of the inputs may have outdated.
-    pub(super) fn forget(&mut self, changes: &Changes) {
-        match changes {
-            Changes::Of(services) => self.digests.retain(|service, _| !services.contains(service)),
-            Changes::Any => self.digests.clear(),
-        }
+    pub(super) fn revisions(&self) -> &Revisions {
+        &self.revisions
     }
 
-    pub(super) fn revisions(&mut self, inputs: &RehearsalInputs) -> Revisions {
-        let Self { key, digests } = self;
-        // What such a service needs depends on routes and on other services too.
-        for service in inputs.calls.calling_or_visited() {
-            digests.remove(service);
-        }
-        let of_mesh = key.hash_one(policies(inputs, None));
-        let mut of_namespaces = BTreeMap::new();
-        let revision = |service: &ServiceName| {
-            let namespace = service.namespace();
-            if !of_namespaces.contains_key(namespace) {
-                of_namespaces.insert(namespace.to_owned(), key.hash_one(policies(inputs, Some(namespace))));
+    /// Takes the inputs that have resulted from changes.
+    pub(super) fn update(&mut self, inputs: &RehearsalInputs, changes: &Changes) {
+        let outdated: BTreeSet<_> = match changes {
+            // What a service with calls needs depends on routes and on other services too.
+            Changes::Of(services) if self.has_same_policies(inputs) => {
+                services.iter().chain(inputs.calls.calling_or_visited()).collect()
             }
-            let of_service = *digests.entry(service.clone()).or_insert_with(|| digest(inputs, service, key));
-            (service.clone(), key.hash_one((of_mesh, of_namespaces.get(namespace), of_service)))
+            _ => {
+                self.of_mesh = self.key.hash_one(policies(inputs, None));
+                self.of_namespaces.clear();
+                self.revisions = Revisions::default();
+                inputs.exports().collect()
+            }
         };
-        let services: BTreeMap<_, _> = inputs.exports().map(revision).collect();
-        Revisions { cluster: key.hash_one(&services), services }
+        for service in outdated {
+            self.update_service(inputs, service);
+        }
+    }
+
+    /// The change of one service can be the loss of an authorizer, which changes what the policies of others do.
+    fn has_same_policies(&self, inputs: &RehearsalInputs) -> bool {
+        let current = |namespace| self.key.hash_one(policies(inputs, namespace));
+        self.of_mesh == current(None)
+            && self.of_namespaces.iter().all(|(namespace, digest)| *digest == current(Some(namespace)))
+    }
+
+    fn update_service(&mut self, inputs: &RehearsalInputs, service: &ServiceName) {
+        let namespace = service.namespace();
+        if inputs.consumers(service).is_none() {
+            self.revisions.set(service, None);
+            if !self.revisions.has_namespace(namespace) {
+                self.of_namespaces.remove(namespace);
+            }
+            return;
+        }
+        let entry = self.of_namespaces.entry(namespace.to_owned());
+        let of_namespace = *entry.or_insert_with(|| self.key.hash_one(policies(inputs, Some(namespace))));
+        let of_service = digest(inputs, service, &self.key);
+        self.revisions.set(service, Some(self.key.hash_one((service, self.of_mesh, of_namespace, of_service))));
     }
 }
 

@@ -29,10 +29,10 @@ pub(super) struct Selection<'a> {
 
 impl Selection<'_> {
     /// Returns those of the other exporters of a service whose needs are judged.
-    pub(super) fn sources(self, service: &ServiceName, exporters: &[&ClusterName]) -> BTreeSet<ClusterName> {
+    pub(super) fn sources(self, service: &ServiceName, exporters: &[ClusterName]) -> BTreeSet<ClusterName> {
         let tiered = self.tiers(service).into_iter().flat_map(TierList::clusters);
         let ranks: BTreeMap<_, _> = tiered.enumerate().map(|(rank, cluster)| (&cluster.name, rank)).collect();
-        let mut nearest = exporters.to_vec();
+        let mut nearest = Vec::from_iter(exporters);
         nearest.sort_by_key(|cluster| ranks.get(cluster).copied().unwrap_or(usize::MAX));
         let query = Query::Needs(service.clone());
         // The routes may cease to name a failed cluster, and its needs could not be fetched again.

@@ -254,6 +254,7 @@ impl Fleet {
                 self.summaries.announcements = announced.collect();
                 for cluster in self.clusters.values_mut() {
                     work.passes += usize::from(cluster.tick(&self.summaries));
+                    cluster.rehearser.assert_no_change_is_missed();
                 }
             }
             work.requests.extend(all.memberships.keys().filter_map(|from| self.ask(from.as_str())));
