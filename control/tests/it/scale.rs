@@ -260,25 +260,30 @@ fn the_change_of_a_pod_concerns_only_its_service_however_many_others_there_are()
 fn the_endpoints_of_an_idle_reserve_wait_unless_clients_call_single_pods() {
     let mut mesh = Mesh::new(Shape { sets: 1, pods: 3, namespaces: 1 });
     mesh.importer.are_idle = true;
-    let mut is_ready = true;
-    let mut toggle = |mesh: &mut Mesh| {
-        is_ready = !is_ready;
-        let pod = mesh.pod(0, 0, is_ready);
+    let mut weight = 1;
+    let mut add_weight = |mesh: &mut Mesh| {
+        weight += 1;
+        let mut pod = mesh.pod(0, 0, true);
+        pod.registration.weight = weight;
         mesh.apply(vec![pod]).counts[1]
     };
-    assert_eq!(toggle(&mut mesh), 1, "the service is headless");
+    assert_eq!(add_weight(&mut mesh), 1, "the service is headless");
     let text = "{apiVersion: v1, kind: Service, metadata: {name: s0, namespace: n0}, \
                  spec: {selector: {app: db}, ports: [{port: 2380}]}}\n---\n\
                 {apiVersion: multicluster.x-k8s.io/v1alpha1, kind: ServiceExport, metadata: {name: s0, namespace: n0}}";
     let files: Files = [("s0.yaml".to_owned(), Arc::new(objects::parse("set.yaml", text).unwrap()))].into();
     mesh.change(|exporter| exporter.sources.objects = Arc::new(files));
-    assert_eq!(toggle(&mut mesh), 0);
+    assert_eq!(add_weight(&mut mesh), 0);
     assert!(!mesh.importer.compiler.is_postponed_due(9999, &|_, _| true));
     mesh.importer.now_ms = 10_000;
     assert!(mesh.importer.compile() > 0);
-    assert_eq!(toggle(&mut mesh), 0);
+    assert_eq!(add_weight(&mut mesh), 0);
     mesh.importer.are_idle = false;
     assert!(mesh.importer.compile() > 0);
+    // Each pod has a label of its own, and so is the only endpoint of its group.
+    mesh.importer.are_idle = true;
+    let unready = mesh.pod(1, 0, false);
+    assert_eq!(mesh.apply(vec![unready]).counts[1], 1, "a group has lost its last ready endpoint");
 }
 
 #[test]
