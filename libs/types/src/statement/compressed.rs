@@ -71,6 +71,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_epoch_takes_a_fraction_of_its_keys() {
+        let keys: Vec<_> = (0..1000).map(|number| format!("export/shop/service-{number}")).collect();
+        let size: usize = keys.iter().map(String::len).sum();
+        let compressed = Compressed::new(&serde_json::to_vec(&keys).unwrap());
+        assert!(compressed.0.len() < size / 3);
+    }
+
     proptest! {
         /// Pieces of the dictionary make the compressor refer to it, also across its end.
         #[test]
