@@ -92,10 +92,12 @@ pub fn answer(store: &StatementStore, request: &RepairRequest) -> RepairResponse
 struct Difference {
     /// The XOR of both digests. Statements that reach both members do not change it.
     bits: u64,
-    /// The time of the first comparison with these bits.
+    /// The time since which every round has found these bits, and has failed to repair them.
     since: Duration,
     /// True if the origin differed in the round before too.
     is_repeated: bool,
+    /// True if the round has left the origin to another peer, and so has not tried to repair it.
+    was_left_out: bool,
 }
 
 #[derive(Debug, Default)]
@@ -165,6 +167,7 @@ impl Pull {
                 return Some(cluster);
             } else {
                 self.has_left_out = true;
+                self.differences.entry(cluster).and_modify(|difference| difference.was_left_out = true);
             }
         }
         None
@@ -207,8 +210,11 @@ impl Pull {
             let bits = own.digest ^ other.as_ref().map_or(0, |other| other.digest);
             if bits != 0 {
                 let earlier = earlier.get(&own.cluster);
-                let since = earlier.filter(|earlier| earlier.bits == bits).map_or(now, |earlier| earlier.since);
-                self.differences.insert(own.cluster, Difference { bits, since, is_repeated: earlier.is_some() });
+                // An origin may wait long for its turn while a member catches up with a large mesh.
+                let unrepaired = earlier.filter(|earlier| earlier.bits == bits && !earlier.was_left_out);
+                let since = unrepaired.map_or(now, |earlier| earlier.since);
+                let difference = Difference { bits, since, is_repeated: earlier.is_some(), was_left_out: false };
+                self.differences.insert(own.cluster, difference);
                 self.waiting.extend(other);
             }
         }

@@ -113,7 +113,7 @@ async fn repair_with(member: Arc<Member>, peer: String) {
             _ => member.sessions.per_peer(INTERVAL_PER_PEER).max(MIN_INTERVAL),
         };
         sleep(interval.mul_f64(0.5 + fastrand::f64())).await;
-        // A comparison would fetch nothing now, and would take the origins that wait their turn for lasting differences.
+        // A comparison would fetch nothing now.
         while !member.repairs.has_room() {
             sleep(POLL_INTERVAL).await;
         }

@@ -128,6 +128,23 @@ fn two_contents_under_one_version_are_a_difference_that_lasts_while_other_statem
     assert_eq!(pull.oldest_difference(), Some(("east", Duration::from_secs(20))));
 }
 
+#[test]
+fn an_origin_that_waits_for_its_turn_is_no_lasting_difference() {
+    let east = Cluster::new("east");
+    let state = bootstrapped(&east);
+    let store = store_of(&state, &[]);
+    let peer = store_of(&state, &[signed(&east, 1, 1, &export(0))]);
+    let mut pull = Pull::default();
+    for now in [10, 40] {
+        pull.begin();
+        while let Some(request) = pull.next_request(&store, |_| false) {
+            pull.handle_response(&store, repair::answer(&peer, &request), Duration::from_secs(now));
+        }
+        assert!(pull.has_left_out());
+        assert_eq!(pull.oldest_difference(), Some(("east", Duration::ZERO)));
+    }
+}
+
 fn admission(issuer: &Cluster, cluster: &Cluster, raft_id: u64) -> Vec<Command> {
     let join = Command::Join { token: cluster.name.into(), record: cluster.record(issuer, raft_id) };
     vec![issuer.signs(&token(cluster.name, cluster.name)), join]
