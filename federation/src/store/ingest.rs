@@ -7,7 +7,7 @@ use isthmus_wire::federation::{SignedStatement, watch_event::Event};
 use prost::Message;
 
 use super::{CLUSTER_INFO_KEY, Inner, StatementStore, card::Card, extension};
-use crate::state::{Update, verify_ahead, version_of};
+use crate::state::{Update, verified_write, verify_ahead, version_of};
 
 /// The result of [`StatementStore::ingest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,22 @@ pub enum Delivery {
     Whole,
     /// A member of wire version 1 has relayed it. Such a member drops extensions.
     Lossy,
+}
+
+/// A statement whose signature is valid.
+enum Signed {
+    /// A heartbeat is only passed on, so it is neither hashed nor compressed.
+    Heartbeat,
+    Kept(Update),
+}
+
+impl Signed {
+    fn verify(statement: &SignedStatement, key: &[u8]) -> Option<Self> {
+        if statement.key == "lease" {
+            return verified_write(statement, key).map(|_| Self::Heartbeat);
+        }
+        Update::verify(statement, &statement.encode_to_vec(), key).map(Self::Kept)
+    }
 }
 
 impl StatementStore {
@@ -66,9 +82,7 @@ impl StatementStore {
         if extension_check.is_err() {
             checked = Cow::Owned(extension::stripped(statement));
         }
-        let Some(update) = Update::verify(&checked, &checked.encode_to_vec(), key) else {
-            return (Ingested::Refused, checked);
-        };
+        let Some(signed) = Signed::verify(&checked, key) else { return (Ingested::Refused, checked) };
         if let Err(reason) = extension_check {
             tracing::warn!(
                 cluster = statement.cluster,
@@ -78,10 +92,14 @@ impl StatementStore {
             );
             *inner.invalid_extensions.entry(statement.cluster.clone()).or_default() += 1;
         }
-        if delivery == Delivery::Lossy && inner.would_lose_extension(&checked) {
-            return (Ingested::Deferred, checked);
-        }
-        (inner.apply(&checked, update), checked)
+        let ingested = match signed {
+            Signed::Heartbeat => inner.apply_heartbeat(&checked),
+            Signed::Kept(_) if delivery == Delivery::Lossy && inner.would_lose_extension(&checked) => {
+                Ingested::Deferred
+            }
+            Signed::Kept(update) => inner.apply(&checked, update),
+        };
+        (ingested, checked)
     }
 }
 
@@ -106,18 +124,20 @@ impl Inner {
         })
     }
 
+    /// Tells the watchers of a verified heartbeat, unless they have had a later one.
+    fn apply_heartbeat(&mut self, heartbeat: &SignedStatement) -> Ingested {
+        let last = self.heartbeats.entry(heartbeat.cluster.clone()).or_default();
+        if *last >= version_of(heartbeat) {
+            return Ingested::Stale;
+        }
+        *last = version_of(heartbeat);
+        self.history.send(Event::Heartbeat(heartbeat.clone()));
+        Ingested::Applied
+    }
+
     /// Stores a verified statement, and tells the watchers.
     fn apply(&mut self, statement: &SignedStatement, update: Update) -> Ingested {
         let SignedStatement { cluster, key, .. } = statement;
-        if key == "lease" {
-            let last = self.heartbeats.entry(cluster.clone()).or_default();
-            if *last >= version_of(statement) {
-                return Ingested::Stale;
-            }
-            *last = version_of(statement);
-            self.history.send(Event::Heartbeat(statement.clone()));
-            return Ingested::Applied;
-        }
         let completes = self.in_force(cluster, key).is_some_and(|known| extension::completes(statement, &known));
         let latest = self.statements.entry(cluster.clone()).or_default();
         let outcome = if completes { latest.complete(statement, update) } else { latest.apply(statement, update) };
