@@ -85,7 +85,8 @@ impl Member {
     pub(crate) fn current_problems(&self) -> Vec<MemberProblem> {
         let mut problems = self.problems.list();
         problems.extend(self.key_problem());
-        for record in self.store.members().iter().filter(|record| record.ejected && record.cluster != self.cluster()) {
+        let membership = self.store.membership();
+        for record in membership.records().filter(|record| record.ejected && record.cluster != self.cluster()) {
             problems.retain(|problem| problem.cluster != record.cluster);
         }
         problems
@@ -105,7 +106,8 @@ impl Member {
 
     /// Returns all members that are not ejected, this one included.
     pub(crate) fn peers(&self, now_ms: u64) -> Vec<PeerDetails> {
-        let members = self.store.members().into_iter().filter(|record| !record.ejected);
+        let membership = self.store.membership();
+        let members = membership.records().filter(|record| !record.ejected);
         let mut peers: Vec<_> = members.map(|record| self.peer(record, now_ms)).collect();
         // The log of an excluded member is not the one that the others have to catch up with.
         let replicating = peers.iter().filter(|peer| peer.excluded.is_empty());
@@ -124,7 +126,7 @@ impl Member {
         peers
     }
 
-    fn peer(&self, record: MemberRecord, now_ms: u64) -> PeerDetails {
+    fn peer(&self, record: &MemberRecord, now_ms: u64) -> PeerDetails {
         let cluster = &record.cluster;
         let silence = if cluster == self.cluster() { Some(0) } else { self.sessions.silence(cluster).map(millis) };
         let round_trip = self.sessions.round_trip(cluster).unwrap_or_default();
@@ -134,11 +136,11 @@ impl Member {
             applied: self.applied_by(cluster),
             operator: record.operator,
             excluded: self.exclusion_of(cluster).unwrap_or_default(),
-            addresses: self.current_addresses(&record),
+            addresses: self.current_addresses(record),
             carrier: self.sessions.carrier(cluster).map(carrier_name).unwrap_or_default().to_owned(),
             round_trip_us: u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX),
             dial_error: self.dial_error(cluster),
-            cluster: record.cluster,
+            cluster: cluster.clone(),
             ..PeerDetails::default()
         }
     }
