@@ -71,7 +71,14 @@ impl Verified {
 
     /// Returns true if it was verified with this federation key.
     pub(super) fn is_signed_by(&self, key: &[u8]) -> bool {
-        self.bytes().is_some_and(|bytes| self.hash == Hash::of([key, &bytes]))
+        self.with_signer(std::iter::once(key)).is_some()
+    }
+
+    /// Returns the statement as it was encoded, with the federation key that it was verified with, if that is among `keys`.
+    pub(super) fn with_signer<'k>(&self, mut keys: impl Iterator<Item = &'k [u8]>) -> Option<(Vec<u8>, &'k [u8])> {
+        let bytes = self.bytes()?;
+        let signer = keys.find(|key| self.hash == Hash::of([*key, &bytes]))?;
+        Some((bytes, signer))
     }
 
     /// Returns the statement as it was encoded.

@@ -81,15 +81,13 @@ impl ClusterStatements {
 
     /// Drops the statements whose key the member no longer has. Their versions go too, because a thief may have chosen them.
     pub(crate) fn retain_accepted(&mut self, member: &MemberRecord) {
-        let signer = |verified: &Verified| member.accepted_keys().find(|key| verified.is_signed_by(key));
-        if self.all().all(|(_, verified)| signer(verified).is_some()) {
+        if self.all().all(|(_, verified)| verified.with_signer(member.accepted_keys()).is_some()) {
             return;
         }
         let earlier = std::mem::take(self);
         for (_, verified) in earlier.all() {
-            if let Some(key) = signer(verified)
-                && let Some(statement) = verified.decode()
-                && let Some(bytes) = verified.bytes()
+            if let Some((bytes, key)) = verified.with_signer(member.accepted_keys())
+                && let Ok(statement) = SignedStatement::decode(bytes.as_slice())
                 && let Some(update) = Update::verify(&statement, &bytes, key)
             {
                 self.apply(&statement, update);
