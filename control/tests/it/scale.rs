@@ -166,11 +166,17 @@ impl Mesh {
 
     /// Returns a pod. Its address depends on how often it has moved.
     fn pod(&self, index: usize, moves: usize, is_ready: bool) -> Pod {
+        self.pod_in_group(index, moves, is_ready, index)
+    }
+
+    /// Returns a pod with the labels of the pod `group`.
+    fn pod_in_group(&self, index: usize, moves: usize, is_ready: bool, group: usize) -> Pod {
         let set = index / self.shape.pods;
         let namespace = self.shape.namespace(set);
         let name = format!("s{set}-{}", index % self.shape.pods);
         let address = format!("10.{moves}.{}.{}", index / 256, index % 256);
-        let labels = json!({"app": "db", "instance": format!("s{set}"), "pod-name": name, INJECTED_LABEL: "1"});
+        let label = format!("s{set}-{}", group % self.shape.pods);
+        let labels = json!({"app": "db", "instance": format!("s{set}"), "pod-name": label, INJECTED_LABEL: "1"});
         let ready = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }});
         let object = json!({
             "metadata": {"name": name, "namespace": namespace, "labels": labels},
@@ -280,8 +286,11 @@ fn the_endpoints_of_an_idle_reserve_wait_unless_clients_call_single_pods() {
     assert_eq!(add_weight(&mut mesh), 0);
     mesh.importer.are_idle = false;
     assert!(mesh.importer.compile() > 0);
-    // Each pod has a label of its own, and so is the only endpoint of its group.
+    let second = mesh.pod_in_group(2, 0, true, 0);
+    mesh.apply(vec![second]);
     mesh.importer.are_idle = true;
+    let second = mesh.pod_in_group(2, 0, false, 0);
+    assert_eq!(mesh.apply(vec![second]).counts[1], 0, "its group has another ready endpoint");
     let unready = mesh.pod(1, 0, false);
     assert_eq!(mesh.apply(vec![unready]).counts[1], 1, "a group has lost its last ready endpoint");
 }

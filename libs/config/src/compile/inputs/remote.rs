@@ -47,8 +47,11 @@ impl Remote {
     /// Returns true if a service differs only in its numbers of endpoints. A proxy that misses such a change, because
     /// control has failed before it compiled it, can still call the cluster.
     fn differs_only_in_numbers(&self, other: &Self, service: &ServiceName) -> bool {
+        // A change of the round trip leaves the contents as they are, and then nothing has to be unpacked.
+        let has_same_groups =
+            || Arc::ptr_eq(&self.contents, &other.contents) || self.groups(service).eq(other.groups(service));
         self.served_export(service).is_some_and(|export| other.served_export(service) == Some(export))
-            && self.groups(service).eq(other.groups(service))
+            && has_same_groups()
     }
 
     /// Returns what a proxy must know of the groups of a service to call them.
@@ -66,7 +69,7 @@ fn cluster_info(contents: &ContentIndex) -> Option<&ClusterInfo> {
 pub(crate) struct RemoteChange {
     pub(crate) service: ServiceName,
     pub(crate) cluster: ClusterName,
-    /// True if only its numbers of endpoints or the round trip have changed.
+    /// True if the cluster is idle for the service, and only its numbers of endpoints or the round trip have changed.
     pub(crate) is_routine: bool,
 }
 
@@ -141,7 +144,11 @@ pub(crate) struct Remotes {
 
 impl Remotes {
     /// Takes the clusters of new inputs. Returns what has changed.
-    pub(crate) fn update(&mut self, inputs: &Inputs<'_>) -> Vec<RemoteChange> {
+    pub(crate) fn update(
+        &mut self,
+        inputs: &Inputs<'_>,
+        is_idle: impl Fn(&ServiceName, &ClusterName) -> bool,
+    ) -> Vec<RemoteChange> {
         let remote = |(name, input): (&ClusterName, &crate::compile::RemoteInput)| {
             let known =
                 self.clusters.get(name).filter(|known| cluster_info(&known.contents) == cluster_info(&input.contents));
@@ -159,7 +166,7 @@ impl Remotes {
             (name.clone(), remote)
         };
         let clusters = inputs.remote_clusters.iter().map(remote).collect();
-        let changes = self.changes(&clusters);
+        let changes = self.changes(&clusters, is_idle);
         self.clusters = clusters;
         for RemoteChange { service, cluster, .. } in &changes {
             self.update_exporters(service, cluster);
@@ -182,7 +189,11 @@ impl Remotes {
     }
 
     /// Returns the services that depend on something that differs in `new`.
-    fn changes(&self, new: &BTreeMap<ClusterName, Remote>) -> Vec<RemoteChange> {
+    fn changes(
+        &self,
+        new: &BTreeMap<ClusterName, Remote>,
+        is_idle: impl Fn(&ServiceName, &ClusterName) -> bool,
+    ) -> Vec<RemoteChange> {
         let is_same_cluster = |old: &Remote, new: &Remote| {
             Arc::ptr_eq(&old.contents, &new.contents) && old.has_same_properties(new) && old.has_same_distance(new)
         };
@@ -206,7 +217,8 @@ impl Remotes {
             services.sort();
             services.dedup();
             changes.extend(services.into_iter().map(|service| RemoteChange {
-                is_routine: alike.is_some_and(|(old, new)| old.differs_only_in_numbers(new, &service)),
+                is_routine: is_idle(&service, cluster)
+                    && alike.is_some_and(|(old, new)| old.differs_only_in_numbers(new, &service)),
                 service,
                 cluster: cluster.clone(),
             }));
