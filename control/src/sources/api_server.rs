@@ -89,7 +89,7 @@ pub struct Source {
     cluster: ClusterName,
     /// The name of this process in the leader election.
     name: String,
-    file: Arc<StateFile>,
+    file: StateFile,
     reconciler: Handle,
     cache: Cache,
     /// `None` before the start.
@@ -118,7 +118,7 @@ pub struct Source {
     ingress_updates: watch::Sender<Arc<ingress_status::Updates>>,
     /// The addresses of the ingress's load balancer, as the reconciler knows them.
     ingress_addresses: Option<isthmus_mesh::public_dns::Target>,
-    /// When the state is to be written to disk. `None` if it is there.
+    /// When the state is to be written to disk. `None` if its writer has it.
     persist_at: Option<Instant>,
 }
 
@@ -141,7 +141,7 @@ impl Source {
         let valid = texts.iter().map(|(name, text)| (name.clone(), text.to_string()));
         let cache = Cache::from_saved(&valid.chain(rejected.clone()).collect(), saved_cache);
         let validated_files = ValidatedFiles::from_saved(texts, parse_object).with_rejected(rejected, parse_object);
-        let file = Arc::new(StateFile::new(file, "the last valid state of the cluster"));
+        let file = StateFile::new(file, "the last valid state of the cluster");
         let (invalid, topology, statuses, revision, persist_at) = Default::default();
         Ok(Self {
             api_server,
@@ -276,13 +276,14 @@ impl Source {
                 Ok(()) = self.compiled.changed() => self.update_conditions(&status_updates),
                 () = self.ambient.injection_changed() => self.publish().await,
                 () = self.parser.progress() => self.apply_late_documents().await,
-                () = sleep_until(persist_at) => self.persist().await,
+                () = sleep_until(persist_at) => self.persist(),
                 () = sleep_until(review_at) => if self.update_documents(false).await { self.publish().await },
             }
         }
         if self.persist_at.is_some() {
-            self.persist().await;
+            self.persist();
         }
+        self.file.attempted().await;
     }
 
     async fn await_policies(&mut self, events: &mut mpsc::Receiver<ObjectEvent>) {
@@ -432,11 +433,15 @@ impl Source {
         send_if_changed(&self.ingress_updates, Arc::new(ingress_status::Updates::from_cache(&self.cache, istio)));
     }
 
-    async fn persist(&mut self) {
-        let (texts, rejected) = (self.validated_files.active_texts(), Some(self.policies.texts()));
-        let (file, saved) = (Arc::clone(&self.file), SavedState { texts, rejected, cache: self.cache.to_saved() });
-        let is_written = tokio::task::spawn_blocking(move || file.write(DISK_VERSION, &saved)).await;
-        self.persist_at = if is_written.unwrap_or(false) { None } else { Some(Instant::now() + PERSIST_DELAY) };
+    /// Does not wait for the disk, because no change of the cluster would be seen meanwhile.
+    fn persist(&mut self) {
+        let saved = SavedState {
+            texts: self.validated_files.active_texts(),
+            rejected: Some(self.policies.texts()),
+            cache: self.cache.to_saved(),
+        };
+        self.file.stream_in_background(DISK_VERSION, saved);
+        self.persist_at = None;
     }
 }
 

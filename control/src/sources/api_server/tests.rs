@@ -23,8 +23,22 @@ struct FakeApiServer {
     task: JoinHandle<()>,
 }
 
+/// A content that holds up the writer of a file until the sender is dropped.
+struct BlockedWrite(std::sync::mpsc::Receiver<()>);
+
+impl Serialize for BlockedWrite {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let _ = self.0.recv();
+        serializer.serialize_unit()
+    }
+}
+
 impl FakeApiServer {
     fn start(folder: &std::path::Path) -> Self {
+        Self::start_with(folder, |source| source)
+    }
+
+    fn start_with(folder: &std::path::Path, change: impl FnOnce(Source) -> Source) -> Self {
         let (inputs, reconciler_inputs) = mpsc::channel(64);
         let (compiled, compiled_receiver) = watch::channel(None);
         let handle = Handle::new(inputs, watch::channel(None).1);
@@ -39,7 +53,7 @@ impl FakeApiServer {
         let ((events, event_receiver), (status_sender, status_updates)) =
             (mpsc::channel(64), watch::channel(StatusUpdates::default()));
         let (trigger, drain) = Drain::pair();
-        let task = tokio::spawn(source.run(event_receiver, status_sender, drain));
+        let task = tokio::spawn(change(source).run(event_receiver, status_sender, drain));
         Self { events, reconciler_inputs, compiled, status_updates, trigger, task }
     }
 
@@ -121,6 +135,30 @@ async fn nothing_is_published_before_every_kind_is_listed_and_a_restart_uses_the
     restarted.send_all(Kind::Service, vec![]).await;
     assert!(restarted.next_snapshot().await.objects.is_empty());
     restarted.stop().await;
+}
+
+#[tokio::test]
+async fn changes_are_published_while_the_state_is_being_written() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("cluster.json");
+    let file = StateFile::new(path.clone(), "a test");
+    let (release, released) = std::sync::mpsc::channel();
+    file.stream_in_background(DISK_VERSION, BlockedWrite(released));
+    let mut api_server = FakeApiServer::start_with(folder.path(), |source| Source { file, ..source });
+    api_server.list_all_kinds().await;
+    tokio::time::pause();
+    tokio::time::advance(PERSIST_DELAY).await;
+    tokio::time::resume();
+    // The source may take the first change before it sees that a write is due.
+    for port in [80, 81] {
+        api_server.send_one(Kind::Service, service(json!(port))).await;
+        api_server.next_snapshot().await;
+    }
+    assert!(!path.exists(), "no write has ended yet");
+    drop(release);
+    api_server.stop().await;
+    let saved: SavedState = disk::load_cache(&path, DISK_VERSION).unwrap().unwrap();
+    assert!(saved.texts["Service/shop/reviews"].contains("81"), "the stop has waited for the last state: {saved:?}");
 }
 
 #[tokio::test]
