@@ -169,7 +169,11 @@ fn cpu_of_change(control: &mut Process, admin: &Target, change: impl Fn(u32) -> 
         sleep(PAUSE);
     }
     let used = control.cpu()? - before - idle_cores * began.elapsed().as_secs_f64();
-    ensure!(compilations(admin)? - compiled >= CHANGES - 1, "control has not compiled each change");
+    let count = compilations(admin)? - compiled;
+    ensure!(
+        count >= CHANGES - 1,
+        "control has compiled {count} times for {CHANGES} changes, so some came together; repeat this on an idle machine"
+    );
     Ok(Duration::from_secs_f64(used.max(0.0)) / CHANGES)
 }
 
