@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_mesh::{
-    failover::{FailureDetector, PathState, rtt::RttEstimator},
+    failover::{FailureDetector, PathState},
     model::ClusterHealth,
     statement::Version,
 };
 use isthmus_wire::feed::PathReport;
 
-use super::{HealthRecord, Via};
+use super::{HealthRecord, Via, steady_rtt::SteadyRtt};
 use crate::api::RequestOutcomes;
 
 /// Reports of gateways that are older are ignored, in milliseconds.
@@ -37,7 +37,7 @@ pub(super) struct TrackedCluster {
     /// The last report of each local gateway, and when it arrived.
     pub(super) paths: BTreeMap<String, (u64, PathReport)>,
     pub(super) record: HealthRecord,
-    pub(super) rtt: RttEstimator,
+    pub(super) rtt: SteadyRtt,
     pub(super) requests: RequestOutcomes,
 }
 
@@ -54,7 +54,7 @@ impl TrackedCluster {
             only_by_tunnel_since: None,
             paths: BTreeMap::new(),
             record: HealthRecord::default(),
-            rtt: RttEstimator::default(),
+            rtt: SteadyRtt::default(),
             requests: RequestOutcomes::default(),
         }
     }
