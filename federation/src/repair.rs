@@ -97,7 +97,7 @@ struct Difference {
     /// True if the origin differed in the round before too.
     is_repeated: bool,
     /// True if the round has left the origin to another peer, and so has not tried to repair it.
-    was_left_out: bool,
+    was_untried: bool,
 }
 
 #[derive(Debug, Default)]
@@ -167,7 +167,7 @@ impl Pull {
                 return Some(cluster);
             } else {
                 self.has_left_out = true;
-                self.differences.entry(cluster).and_modify(|difference| difference.was_left_out = true);
+                self.differences.entry(cluster).and_modify(|difference| difference.was_untried = true);
             }
         }
         None
@@ -211,9 +211,9 @@ impl Pull {
             if bits != 0 {
                 let earlier = earlier.get(&own.cluster);
                 // An origin may wait long for its turn while a member catches up with a large mesh.
-                let unrepaired = earlier.filter(|earlier| earlier.bits == bits && !earlier.was_left_out);
+                let unrepaired = earlier.filter(|earlier| earlier.bits == bits && !earlier.was_untried);
                 let since = unrepaired.map_or(now, |earlier| earlier.since);
-                let difference = Difference { bits, since, is_repeated: earlier.is_some(), was_left_out: false };
+                let difference = Difference { bits, since, is_repeated: earlier.is_some(), was_untried: false };
                 self.differences.insert(own.cluster, difference);
                 self.waiting.extend(other);
             }

@@ -270,12 +270,8 @@ impl Sessions {
 
     /// Sends a frame to the member of a cluster, if it is connected.
     pub(crate) fn send_to(&self, cluster: &str, body: &Body) {
-        self.send_frame(cluster, &frame(0, body.clone()));
-    }
-
-    fn send_frame(&self, cluster: &str, frame: &Arc<SessionFrame>) {
         if let Some(peer) = self.peers.lock().get(cluster) {
-            peer.send(frame);
+            peer.send(&frame(0, body.clone()));
         }
     }
 
@@ -298,7 +294,8 @@ impl Sessions {
             return;
         }
         let frame = frame(0, Body::Delta(statement.clone()));
-        targets.iter().for_each(|cluster| self.send_frame(cluster, &frame));
+        let peers = self.peers.lock();
+        targets.iter().filter_map(|cluster| peers.get(cluster)).for_each(|peer| peer.send(&frame));
     }
 
     /// Tells the connected members from which clusters this one receives directly, unless they were told this very list.
