@@ -10,6 +10,7 @@ mod departure;
 mod details;
 mod dial;
 mod exclusion;
+mod heartbeats;
 mod intervals;
 mod introduction;
 mod keys;
@@ -114,6 +115,7 @@ pub struct Member {
     dial_errors: Mutex<BTreeMap<String, DialErrors>>,
     /// When the last heartbeat of the local control went to the other members.
     last_heartbeat: Mutex<Option<Instant>>,
+    waiting_heartbeats: heartbeats::WaitingHeartbeats,
     /// True once control has sent the roots of the local trust domain. It is locked while the trusted roots change.
     has_roots_from_control: Mutex<bool>,
     /// True once the store has what the other members hold under this cluster's name.
@@ -176,6 +178,7 @@ impl Member {
             default_advertise: Mutex::default(),
             dial_errors: Mutex::default(),
             last_heartbeat: Mutex::default(),
+            waiting_heartbeats: heartbeats::WaitingHeartbeats::default(),
             has_roots_from_control: Mutex::default(),
             has_own_statements: false.into(),
             published_summaries: Mutex::default(),

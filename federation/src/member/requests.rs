@@ -11,7 +11,7 @@ use isthmus_wire::{
     signing::MAX_BATCH,
 };
 
-use super::Member;
+use super::{Member, heartbeats};
 use crate::{
     dialer::carrier_name,
     raft::{forwarded, network},
@@ -24,9 +24,10 @@ fn not_leader() -> ProposeResponse {
     ProposeResponse { error: "not the leader".into(), leader: "?".into(), revision: 0 }
 }
 
+/// Heartbeats are left out, because they are verified together with those of other sessions.
 fn statement_in(frame: &SessionFrame) -> Option<&SignedStatement> {
     match &frame.body {
-        Some(Body::Delta(statement)) => Some(statement),
+        Some(Body::Delta(statement)) if statement.key != "lease" => Some(statement),
         _ => None,
     }
 }
@@ -55,7 +56,7 @@ impl Member {
             let Some((id, request)) = session.handle_frame(frame) else { continue };
             let request = match request {
                 Body::Delta(statement) => {
-                    self.handle_delta(cluster, &session, &statement);
+                    self.handle_delta(cluster, &session, statement);
                     continue;
                 }
                 Body::Agreement(agreement) => {
@@ -93,11 +94,28 @@ impl Member {
         tracing::info!(cluster, "session with a member closed");
     }
 
-    /// Stores a statement and relays it if it is new. Any member may deliver it, because its cluster signed it.
-    fn handle_delta(&self, from: &str, session: &SessionHandle, statement: &SignedStatement) {
+    fn handle_delta(self: &Arc<Self>, from: &str, session: &SessionHandle, statement: SignedStatement) {
         // An old member sends the statements of its own cluster as its log will have them, so waiting gains nothing.
         let is_lossy = !session.keeps_extensions() && from != statement.cluster;
         let delivery = if is_lossy { Delivery::Lossy } else { Delivery::Whole };
+        if statement.key != "lease" {
+            return self.accept_statement(from, delivery, &statement);
+        }
+        let heartbeat = heartbeats::Received { from: from.to_owned(), delivery, statement };
+        let delay = self.sessions.per_peer(heartbeats::DELAY_PER_PEER).min(heartbeats::MAX_DELAY);
+        let member = Arc::clone(self);
+        self.waiting_heartbeats.add(heartbeat, delay, move |batch| member.accept_heartbeats(&batch));
+    }
+
+    fn accept_heartbeats(&self, batch: &[heartbeats::Received]) {
+        self.store.verify_ahead(batch.iter().map(|heartbeat| &heartbeat.statement));
+        for heartbeat in batch {
+            self.accept_statement(&heartbeat.from, heartbeat.delivery, &heartbeat.statement);
+        }
+    }
+
+    /// Stores a statement and relays it if it is new. Any member may deliver it, because its cluster signed it.
+    fn accept_statement(&self, from: &str, delivery: Delivery, statement: &SignedStatement) {
         let (ingested, statement) = self.store.receive(statement, delivery);
         if ingested != Ingested::Refused && self.is_of_other_generation(from) {
             // Its own member cannot write it to this generation's log.

@@ -17,8 +17,9 @@ static VERIFIED: Mutex<BTreeSet<Vec<u8>>> = Mutex::new(BTreeSet::new());
 
 /// Returns true if a statement is signed with the federation key `key`.
 pub(super) fn is_signed_with(statement: &SignedStatement, key: &[u8]) -> bool {
-    let fingerprint = signing::statement_fingerprint(statement, key);
-    let is_remembered = VERIFIED.lock().remove(&fingerprint);
+    let mut verified = VERIFIED.lock();
+    let is_remembered = !verified.is_empty() && verified.remove(&signing::statement_fingerprint(statement, key));
+    drop(verified);
     is_remembered || signing::verify_statement(statement, key).is_ok()
 }
 
@@ -26,11 +27,13 @@ pub(super) fn is_signed_with(statement: &SignedStatement, key: &[u8]) -> bool {
 /// one, its statements are left to their checks.
 pub fn verify_ahead<'a>(statements: impl Iterator<Item = (&'a SignedStatement, &'a [u8])>) {
     let mut unknown: Vec<_> = statements.collect();
-    // Each heartbeat arrives alone, and looking it up would cost an encoding and a hash.
     if unknown.len() < 2 {
         return;
     }
-    unknown.retain(|(statement, key)| Verified::find(&statement.encode_to_vec(), key).is_none());
+    // Heartbeats are never kept, and looking one up would cost an encoding and a hash.
+    unknown.retain(|(statement, key)| {
+        statement.key == "lease" || Verified::find(&statement.encode_to_vec(), key).is_none()
+    });
     for batch in unknown.chunks(signing::MAX_BATCH).filter(|batch| batch.len() > 1 && signing::are_all_signed(batch)) {
         let mut verified = VERIFIED.lock();
         if verified.len() >= CAPACITY {
