@@ -21,6 +21,8 @@ const OVERDUE_MARGIN: Duration = Duration::from_millis(75);
 const REGULAR_INTERVAL: Duration = Duration::from_millis(250);
 /// The time between two probes of an idle tunnel. A NAT forgets a UDP flow after 30 s or more.
 pub const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// A tunnel that the peer probes at [`IDLE_INTERVAL`] is never silent for this time.
+const MAX_IDLE_SILENCE: Duration = Duration::from_secs(13);
 /// The silence after which a tunnel is probed at [`Pace::Eager`].
 const EAGER_INTERVAL: Duration = Duration::from_millis(50);
 /// A probe that takes longer has waited for the end of an outage, and says nothing about the round trip.
@@ -117,6 +119,12 @@ impl ProbeTracker {
         let is_silent = now.saturating_duration_since(self.last_received) >= EAGER_INTERVAL;
         let is_wanted_early = pace == Pace::Eager && is_silent && self.waiting_since().is_none();
         is_wanted_early || now.saturating_duration_since(last_probe) >= interval
+    }
+
+    /// Returns true if the round trip is known, and the peer's own probes have shown lately that the tunnel works.
+    pub(crate) fn is_confirmed_by_peer(&self, now: Instant) -> bool {
+        let silence = now.saturating_duration_since(self.last_received);
+        self.rtt_samples.len() == RTT_SAMPLES && silence < MAX_IDLE_SILENCE
     }
 
     /// Records that a probe is sent at `now`, and returns its sequence number.
@@ -348,5 +356,21 @@ mod tests {
             pulse.on_answer(probe, at + trip * MS);
         }
         assert_eq!(pulse.median_rtt(), Some(12 * MS));
+    }
+
+    #[test]
+    fn the_peer_confirms_a_tunnel_with_a_known_round_trip_until_it_misses_a_probe() {
+        let start = Instant::now();
+        let mut probes = ProbeTracker::new(start);
+        for _ in 0..RTT_SAMPLES {
+            assert!(!probes.is_confirmed_by_peer(start), "the round trip is not known yet");
+            let sequence = probes.next_probe(start);
+            probes.on_answer(sequence, start + MS);
+        }
+        // The peer acknowledges the answer to its probe.
+        let probed_at = start + IDLE_INTERVAL;
+        probes.on_packet_stats(1, 1, probed_at);
+        assert!(probes.is_confirmed_by_peer(probed_at + IDLE_INTERVAL + 1_000 * MS));
+        assert!(!probes.is_confirmed_by_peer(probed_at + MAX_IDLE_SILENCE));
     }
 }

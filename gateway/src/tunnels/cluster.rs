@@ -323,10 +323,19 @@ impl ClusterTunnels {
         for monitor in &self.tunnels {
             let shared = if self.carries_streams(&monitor.tunnel) { alert.max(in_use) } else { alert };
             let pace = monitor.own_pace(now).max(shared);
-            monitor.probe_if_due(pace, now);
+            if pace > Pace::Idle || !self.is_left_to_peer(&monitor.tunnel, now) {
+                monitor.probe_if_due(pace, now);
+            }
             fastest = fastest.max(pace);
         }
         fastest
+    }
+
+    /// Returns true if an idle tunnel needs no probes of this gateway. One end is enough for a tunnel that stands by for
+    /// an unused cluster, and that is the end which has dialled it.
+    fn is_left_to_peer(&self, tunnel: &Tunnel, now: Instant) -> bool {
+        let stands_by = self.is_unused() && !self.carries_streams(tunnel);
+        stands_by && !tunnel.info.dialled && tunnel.probes.lock().is_confirmed_by_peer(now)
     }
 
     /// Returns the state of the path, if it says something about the cluster.
