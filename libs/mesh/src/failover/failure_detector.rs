@@ -17,6 +17,7 @@
 use std::time::Duration;
 
 pub use super::ramp::TICK;
+use super::ramp::progress_at;
 use crate::{
     failover_policy::{RAMP, STABLE_TIME},
     model::ClusterHealth,
@@ -58,14 +59,14 @@ pub struct Decision {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// The cluster has not been seen yet.
+    /// The cluster has not been seen yet. It keeps the share of the previous run.
     New,
     /// It gets all of its traffic.
     InUse,
     /// It gets none until path and heartbeats have held for the stable time.
     FailedOver,
-    /// It gets more and more, along the ramp.
-    Recovering { since: Duration },
+    /// It gets more and more, along the ramp, and all of its traffic at `ends_at`.
+    Recovering { ends_at: Duration },
 }
 
 /// Detects failures of one remote cluster.
@@ -80,6 +81,8 @@ pub struct FailureDetector {
     flaps: u32,
     failed_over_at: Option<Duration>,
     decided_at: Option<Duration>,
+    /// The time of the first decision.
+    listening_since: Option<Duration>,
     decision: Decision,
 }
 
@@ -98,6 +101,7 @@ impl FailureDetector {
             flaps: 0,
             failed_over_at: None,
             decided_at: None,
+            listening_since: None,
             decision,
         }
     }
@@ -106,8 +110,7 @@ impl FailureDetector {
     #[must_use]
     pub fn from_saved(now: Duration, health: ClusterHealth, share: f64) -> Self {
         let mut detector = Self::new(now);
-        let has_failed_over =
-            matches!(health, ClusterHealth::Down | ClusterHealth::PathDown) || health == ClusterHealth::Recovering;
+        let has_failed_over = matches!(health, ClusterHealth::Down | ClusterHealth::PathDown);
         detector.state = if has_failed_over { State::FailedOver } else { State::New };
         detector.path_since = now;
         detector.decision.health = health;
@@ -138,11 +141,16 @@ impl FailureDetector {
     /// Decides. Equal inputs give equal decisions.
     pub fn decide(&mut self, now: Duration) -> Decision {
         self.discount_stall(now);
+        self.listening_since.get_or_insert(now);
         let heartbeat = self.last_heartbeat.filter(|(at, _)| now.saturating_sub(*at) < HEARTBEAT_TIMEOUT);
         let is_up = self.has_path();
         self.healthy_since = if is_up && heartbeat.is_some() { self.healthy_since.or(Some(now)) } else { None };
         self.state = self.next_state(now, is_up);
-        let (health, reason) = self.health(heartbeat.map(|(_, member)| member), is_up);
+        let (health, reason) = if self.may_still_be_alive(now) {
+            (self.decision.health, self.decision.reason)
+        } else {
+            self.health(heartbeat.map(|(_, member)| member), is_up)
+        };
         let share = self.share(now);
         let since = if health == self.decision.health { self.decision.since } else { now };
         self.decision = Decision { health, share, reason, since };
@@ -167,6 +175,13 @@ impl FailureDetector {
         STABLE_TIME.saturating_mul(1 << self.flaps.min(5)).min(MAX_STABLE_TIME)
     }
 
+    /// Returns true if the previous run got heartbeats of a cluster without a path, and this run has not waited long
+    /// enough to miss them.
+    fn may_still_be_alive(&self, now: Duration) -> bool {
+        let has_listened = self.listening_since.is_some_and(|since| now.saturating_sub(since) >= HEARTBEAT_TIMEOUT);
+        self.decision.health == ClusterHealth::PathDown && self.last_heartbeat.is_none() && !has_listened
+    }
+
     fn discount_stall(&mut self, now: Duration) {
         let before = self.decided_at.replace(now);
         let gap = before.map_or(Duration::ZERO, |before| now.saturating_sub(before));
@@ -184,12 +199,20 @@ impl FailureDetector {
         // Heartbeats can only be missing after this process has listened for as long as their timeout.
         let has_listened = self.last_heartbeat.is_some() || now.saturating_sub(self.path_since) >= HEARTBEAT_TIMEOUT;
         match self.state {
-            State::New if is_up && has_listened => State::InUse,
+            State::New if is_up && has_listened => self.resume(now),
             State::InUse | State::Recovering { .. } | State::New if is_lost => self.fail_over(now),
-            State::FailedOver if is_stable => State::Recovering { since: now },
-            State::Recovering { since } if now.saturating_sub(since) >= RAMP => State::InUse,
+            State::FailedOver if is_stable => State::Recovering { ends_at: now + RAMP },
+            State::Recovering { ends_at } if now >= ends_at => State::InUse,
             state => state,
         }
+    }
+
+    /// A ramp of the previous run goes on from the share that it had reached.
+    fn resume(&self, now: Duration) -> State {
+        if self.decision.health != ClusterHealth::Recovering {
+            return State::InUse;
+        }
+        State::Recovering { ends_at: now + RAMP.mul_f64(1.0 - progress_at(self.decision.share)) }
     }
 
     fn fail_over(&mut self, now: Duration) -> State {
@@ -234,7 +257,7 @@ impl FailureDetector {
             State::New => self.decision.share,
             State::InUse => 1.0,
             State::FailedOver => 0.0,
-            State::Recovering { since } => ramp_share(now.saturating_sub(since)),
+            State::Recovering { ends_at } => ramp_share(RAMP.saturating_sub(ends_at.saturating_sub(now))),
         }
     }
 }

@@ -26,7 +26,7 @@ pub fn curve(progress: f64) -> f64 {
 }
 
 /// Returns the position of a share on the ramp.
-fn progress_at(share: f64) -> f64 {
+pub(super) fn progress_at(share: f64) -> f64 {
     let (first, fifth) = FIRST_PHASE;
     if share < fifth {
         ((share - MIN_SHARE) / (fifth - MIN_SHARE)).max(0.0) * first

@@ -44,6 +44,31 @@ fn a_new_detector_reports_no_missing_heartbeat_before_the_timeout() {
 }
 
 #[test]
+fn a_ramp_goes_on_after_a_restart_once_the_cluster_is_seen() {
+    let reached = ramp_share(RAMP / 2);
+    let detector = FailureDetector::from_saved(Duration::ZERO, ClusterHealth::Recovering, reached);
+    let mut simulation = Simulation { detector, now: Duration::ZERO };
+    let unseen = simulation.detector.decide(Duration::ZERO);
+    assert_eq!((unseen.health, unseen.share), (ClusterHealth::Recovering, reached));
+    assert_eq!(simulation.clone().run(5, PathState::Lost, Some(true)).share, 0.0, "it has failed again");
+    let resumed = simulation.run(3, PathState::Up, Some(true));
+    assert_eq!(resumed.health, ClusterHealth::Recovering);
+    assert!((resumed.share - ramp_share(RAMP / 2 + 2 * TICK)).abs() < 1e-6, "{resumed:?}");
+    assert_eq!(simulation.run(19, PathState::Up, Some(true)).health, ClusterHealth::Healthy);
+}
+
+#[test]
+fn a_cluster_that_was_cut_off_is_not_dead_before_a_restarted_control_has_missed_its_heartbeats() {
+    let detector = FailureDetector::from_saved(Duration::ZERO, ClusterHealth::PathDown, 0.0);
+    // A replica that takes over has been running for long.
+    let mut simulation = Simulation { detector, now: Duration::from_secs(3_600) };
+    let waiting = simulation.run(8, PathState::Lost, None);
+    assert_eq!((waiting.health, waiting.share), (ClusterHealth::PathDown, 0.0));
+    assert_eq!(simulation.clone().run(4, PathState::Lost, Some(true)).health, ClusterHealth::PathDown);
+    assert_eq!(simulation.run(1, PathState::Lost, None).health, ClusterHealth::Down);
+}
+
+#[test]
 fn traffic_leaves_a_dead_cluster_after_two_seconds_and_returns_gradually() {
     let mut simulation = Simulation::new();
     assert_eq!(simulation.detector.decision().health, ClusterHealth::Healthy);
