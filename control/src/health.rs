@@ -8,27 +8,23 @@ mod known_addresses;
 mod link;
 mod record;
 mod row;
-mod steady_rtt;
 mod tracked_cluster;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_dashboard::{api::LinkFinding, clip};
 use isthmus_mesh::{
-    failover::{FailureDetector, STABLE_TIME},
+    failover::{FailureDetector, STABLE_TIME, rtt::RttEstimator},
     model::ClusterHealth,
     name::ClusterName,
     statement::{Heartbeat, Version},
 };
 use isthmus_wire::feed::{ClusterLoadReport, PathReport};
 
+use self::tracked_cluster::{LastHeartbeat, TrackedCluster};
 pub use self::{
     known_addresses::KnownAddresses,
     record::{Evaluation, HealthRecord, SavedState, Transition, Via},
-};
-use self::{
-    steady_rtt::SteadyRtt,
-    tracked_cluster::{LastHeartbeat, TrackedCluster},
 };
 use crate::remote_clusters::RemoteClusters;
 
@@ -52,7 +48,7 @@ impl HealthTracker {
     pub fn from_saved(local_cluster: ClusterName, saved: SavedState) -> Self {
         let restore = |(name, record): (ClusterName, HealthRecord)| {
             let detector = FailureDetector::from_saved(Duration::ZERO, record.health, record.share);
-            let rtt = SteadyRtt::from_saved(record.rtt_us);
+            let rtt = RttEstimator::from_saved(record.rtt_us);
             (name, TrackedCluster { record, rtt, ..TrackedCluster::with_detector(detector) })
         };
         let clusters = saved.into_iter().map(restore).collect();

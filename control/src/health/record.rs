@@ -33,7 +33,7 @@ pub struct HealthRecord {
     /// The health of the cluster.
     #[serde(rename = "standing")]
     pub health: ClusterHealth,
-    /// The round trip in microseconds, by which the cluster is ordered. Brief increases do not count.
+    /// The round trip in microseconds, by [`isthmus_mesh::failover::rtt::RttEstimator`].
     pub rtt_us: u64,
     /// True if the cluster has been dead for so long that its endpoints are dropped.
     #[serde(default)]

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use isthmus_mesh::{
-    failover::{FailureDetector, PathState},
+    failover::{FailureDetector, PathState, rtt::RttEstimator},
     model::ClusterHealth,
     statement::Version,
 };
 use isthmus_wire::feed::PathReport;
 
-use super::{HealthRecord, Via, steady_rtt::SteadyRtt};
+use super::{HealthRecord, Via};
 use crate::api::RequestOutcomes;
 
 /// Reports of gateways that are older are ignored, in milliseconds.
@@ -37,7 +37,7 @@ pub(super) struct TrackedCluster {
     /// The last report of each local gateway, and when it arrived.
     pub(super) paths: BTreeMap<String, (u64, PathReport)>,
     pub(super) record: HealthRecord,
-    pub(super) rtt: SteadyRtt,
+    pub(super) rtt: RttEstimator,
     pub(super) requests: RequestOutcomes,
 }
 
@@ -54,7 +54,7 @@ impl TrackedCluster {
             only_by_tunnel_since: None,
             paths: BTreeMap::new(),
             record: HealthRecord::default(),
-            rtt: SteadyRtt::default(),
+            rtt: RttEstimator::default(),
             requests: RequestOutcomes::default(),
         }
     }

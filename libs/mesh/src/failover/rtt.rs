@@ -10,6 +10,11 @@ const WINDOW: Duration = Duration::from_secs(15);
 const MIN_CHANGE_DIVISOR: u64 = 12;
 /// and by at least this much: clusters on one machine are a fraction of a millisecond apart, which varies with load.
 const MIN_CHANGE_US: u64 = 500;
+/// Busy gateways delay all their probes by up to this much. It is also the smallest step in the order of clusters, and
+/// each change of that order compiles all services of a cluster again.
+const SMALL_INCREASE_US: u64 = 5_000;
+/// So a smaller increase counts only once it has lasted this long.
+const SMALL_INCREASE_AFTER: Duration = Duration::from_secs(300);
 
 /// The round trip to one cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,10 +24,12 @@ pub struct RttEstimator {
     /// The minimum of the previous window, microseconds.
     previous_min: Option<u64>,
     estimate: u64,
+    /// Since when each new estimate has been a small increase, and the least of them.
+    increase: Option<(Duration, u64)>,
 }
 
 impl RttEstimator {
-    /// Starts with the estimate of the previous run, in microseconds (0: none). It holds until the first measurement.
+    /// Starts with the estimate of the previous run, in microseconds (0: none). It holds until a measurement changes it.
     #[must_use]
     pub fn from_saved(saved_us: u64) -> Self {
         Self { estimate: saved_us, ..Self::default() }
@@ -43,7 +50,23 @@ impl RttEstimator {
             None => Some((now, rtt_us)),
         };
         let least = [self.current.map(|(_, least)| least), self.previous_min].into_iter().flatten().min();
-        self.estimate = with_hysteresis(self.estimate, least.unwrap_or_default());
+        self.follow(now, with_hysteresis(self.estimate, least.unwrap_or_default()));
+    }
+
+    fn follow(&mut self, now: Duration, new: u64) {
+        let is_small_increase =
+            self.estimate > 0 && (1..SMALL_INCREASE_US).contains(&new.saturating_sub(self.estimate));
+        if !is_small_increase {
+            self.estimate = new;
+            self.increase = None;
+            return;
+        }
+        let (since, least) = self.increase.get_or_insert((now, new));
+        *least = new.min(*least);
+        if now.saturating_sub(*since) >= SMALL_INCREASE_AFTER {
+            self.estimate = *least;
+            self.increase = None;
+        }
     }
 
     /// The estimate in microseconds, rounded to two digits. 0: never measured.
@@ -71,15 +94,35 @@ mod tests {
     #[test]
     fn load_does_not_change_the_estimate_and_a_shorter_path_does_at_once() {
         let mut distance = RttEstimator::default();
-        let mut play = |seconds: std::ops::Range<u32>, rtt_us: u64| {
-            seconds.for_each(|second| distance.record(second * SECOND, rtt_us));
-            distance.estimate_us()
-        };
+        let mut play = |seconds, rtt_us| play(&mut distance, seconds, rtt_us);
         assert_eq!(play(0..1, 230_000), 230_000, "the first sample is used");
         assert_eq!(play(1..2, 1_500), 1_500);
         assert_eq!(play(2..12, 40_000), 1_500, "queueing delay does not count");
         assert_eq!(play(12..13, 1_400), 1_500, "changes of a tenth of a millisecond are ignored");
         assert_eq!(play(13..50, 80_400), 80_000);
+    }
+
+    /// Records one round trip a second, and returns the last estimate.
+    fn play(distance: &mut RttEstimator, seconds: std::ops::Range<u32>, rtt_us: u64) -> u64 {
+        seconds.for_each(|second| distance.record(second * SECOND, rtt_us));
+        distance.estimate_us()
+    }
+
+    #[test]
+    fn a_few_milliseconds_that_come_and_go_never_change_the_estimate() {
+        let mut distance = RttEstimator::default();
+        for start in (0..3_000).step_by(200) {
+            assert_eq!(play(&mut distance, start..start + 10, 3_000), 3_000);
+            assert_eq!(play(&mut distance, start + 10..start + 200, 6_500), 3_000);
+        }
+    }
+
+    #[test]
+    fn a_small_increase_that_lasts_counts_with_its_least_value() {
+        let mut distance = RttEstimator::from_saved(3_000);
+        assert_eq!(play(&mut distance, 0..100, 5_500), 3_000);
+        assert_eq!(play(&mut distance, 100..300, 7_000), 3_000);
+        assert_eq!(play(&mut distance, 300..301, 7_000), 5_500);
     }
 
     #[test]
