@@ -292,8 +292,8 @@ impl Compilation {
 
     fn update_remotes(&mut self, inputs: &Inputs<'_>, is_idle: IsIdle<'_>) -> BTreeSet<ServiceName> {
         let mut outdated = self.postponed.due(inputs.now_ms, is_idle);
-        for RemoteChange { service, cluster, is_routine } in self.remotes.update(inputs, is_idle) {
-            if is_routine && self.has_interchangeable_clusters(&service) {
+        for RemoteChange { service, cluster, may_wait } in self.remotes.update(inputs, is_idle) {
+            if may_wait && self.has_interchangeable_clusters(&service) {
                 self.postponed.add(service, cluster, inputs.now_ms);
             } else {
                 outdated.insert(service);

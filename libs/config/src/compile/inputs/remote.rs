@@ -14,7 +14,7 @@ use isthmus_mesh::{
     },
 };
 
-use crate::compile::Inputs;
+use crate::compile::{Inputs, postponed::IsIdle};
 
 /// A remote cluster.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ pub(crate) struct RemoteChange {
     pub(crate) service: ServiceName,
     pub(crate) cluster: ClusterName,
     /// True if the cluster is idle for the service, and only its numbers of endpoints or the round trip have changed.
-    pub(crate) is_routine: bool,
+    pub(crate) may_wait: bool,
 }
 
 /// A service that a remote cluster exports.
@@ -144,11 +144,7 @@ pub(crate) struct Remotes {
 
 impl Remotes {
     /// Takes the clusters of new inputs. Returns what has changed.
-    pub(crate) fn update(
-        &mut self,
-        inputs: &Inputs<'_>,
-        is_idle: impl Fn(&ServiceName, &ClusterName) -> bool,
-    ) -> Vec<RemoteChange> {
+    pub(crate) fn update(&mut self, inputs: &Inputs<'_>, is_idle: IsIdle<'_>) -> Vec<RemoteChange> {
         let remote = |(name, input): (&ClusterName, &crate::compile::RemoteInput)| {
             let known =
                 self.clusters.get(name).filter(|known| cluster_info(&known.contents) == cluster_info(&input.contents));
@@ -189,11 +185,7 @@ impl Remotes {
     }
 
     /// Returns the services that depend on something that differs in `new`.
-    fn changes(
-        &self,
-        new: &BTreeMap<ClusterName, Remote>,
-        is_idle: impl Fn(&ServiceName, &ClusterName) -> bool,
-    ) -> Vec<RemoteChange> {
+    fn changes(&self, new: &BTreeMap<ClusterName, Remote>, is_idle: IsIdle<'_>) -> Vec<RemoteChange> {
         let is_same_cluster = |old: &Remote, new: &Remote| {
             Arc::ptr_eq(&old.contents, &new.contents) && old.has_same_properties(new) && old.has_same_distance(new)
         };
@@ -217,8 +209,10 @@ impl Remotes {
             services.sort();
             services.dedup();
             changes.extend(services.into_iter().map(|service| RemoteChange {
-                is_routine: is_idle(&service, cluster)
-                    && alike.is_some_and(|(old, new)| old.differs_only_in_numbers(new, &service)),
+                may_wait:
+                    alike.is_some_and(|(old, new)| {
+                        is_idle(&service, cluster) && old.differs_only_in_numbers(new, &service)
+                    }),
                 service,
                 cluster: cluster.clone(),
             }));
@@ -287,11 +281,11 @@ mod tests {
     fn a_change_that_a_first_call_depends_on_is_not_routine() {
         let service = ServiceName::new("shop", "db").unwrap();
         let before = cluster_with(&json!({}));
-        let is_routine = |fields| before.differs_only_in_numbers(&cluster_with(&fields), &service);
-        assert!(is_routine(json!({"count": count(5), "weight": 5})));
-        assert!(!is_routine(json!({"count": count(0)})));
-        assert!(!is_routine(json!({"identities": ["spiffe://east.mesh.test/ns/shop/sa/other"]})));
-        assert!(!is_routine(json!({"group": "h"})));
-        assert!(!is_routine(json!({"zone": "b"})));
+        let may_wait = |fields| before.differs_only_in_numbers(&cluster_with(&fields), &service);
+        assert!(may_wait(json!({"count": count(5), "weight": 5})));
+        assert!(!may_wait(json!({"count": count(0)})));
+        assert!(!may_wait(json!({"identities": ["spiffe://east.mesh.test/ns/shop/sa/other"]})));
+        assert!(!may_wait(json!({"group": "h"})));
+        assert!(!may_wait(json!({"zone": "b"})));
     }
 }
