@@ -93,6 +93,7 @@ fn answers(sample: &Sample, records: &[Record]) -> Duration {
         measure("services", || dashboard.services().to_vec()),
         measure("service", || service(Range::Hour)),
         measure("service-week", || service(Range::Week)),
+        measure("programs", || dashboard.programs()),
         measure("graph", || dashboard.graph()),
         measure("events", || dashboard.events(0)),
         measure("simulate", || dashboard.simulation_page(scenario).unwrap()),
