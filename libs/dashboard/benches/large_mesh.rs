@@ -85,7 +85,7 @@ fn answers(sample: &Sample, records: &[Record]) -> Duration {
     let service = |range| {
         let mut series = Series::new(Some(name), range, sample.now_ms);
         series.segments().iter().for_each(|_| series.read(&std::fs::read(&file).unwrap()));
-        dashboard.service_detail(name, &series).unwrap()
+        dashboard.service_page(name, &series).unwrap()
     };
     let scenario = Scenario { drained: Some(sample.names[CLUSTERS - 1].to_string()), ..Scenario::default() };
     let times = [
