@@ -16,7 +16,7 @@ use std::{
 };
 
 use isthmus_dashboard::{
-    api::{Range, Scenario},
+    api::{CostQuery, Grouping, Prices, Range, Scenario},
     series::{Record, STEPS_PER_SEGMENT, Series},
     summary::Part,
 };
@@ -88,11 +88,13 @@ fn answers(sample: &Sample, records: &[Record]) -> Duration {
         dashboard.service_page(name, &series).unwrap()
     };
     let scenario = Scenario { drained: Some(sample.names[CLUSTERS - 1].to_string()), ..Scenario::default() };
+    let of_service = CostQuery { by: Grouping::Service, service: Some(name.clone()), ..CostQuery::default() };
     let times = [
         measure("mesh", || dashboard.overview(None)),
         measure("services", || dashboard.services().to_vec()),
         measure("service", || service(Range::Hour)),
         measure("service-week", || service(Range::Week)),
+        measure("traffic", || dashboard.costs(&of_service, &Prices::default()).unwrap()),
         measure("programs", || dashboard.programs()),
         measure("graph", || dashboard.graph()),
         measure("events", || dashboard.events(0)),

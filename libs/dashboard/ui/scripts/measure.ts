@@ -11,8 +11,6 @@ const RUNS = 5;
 const LIMIT_MS = 1000;
 // The benchmark writes no answers for these pages.
 const UNMEASURED = new Set(["Rollouts", "Traffic"]);
-// It writes none for these routes either, but the pages that ask for them also load without them.
-const UNANSWERED = new Set(["stream", "session", "traffic"]);
 
 const directory = process.argv[2];
 if (!directory)
@@ -26,7 +24,7 @@ const { server, url } = await serve(
   () => assets,
   (request, response) => {
     const [, route = "", more] = /^\/api\/v1\/(\w+)(\/)?/.exec(request.url ?? "") ?? [];
-    if (UNANSWERED.has(route)) response.writeHead(404).end();
+    if (route === "stream" || route === "session") response.writeHead(404).end();
     else response.end(file(more ? "service" : route));
   },
 );
