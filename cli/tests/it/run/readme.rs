@@ -1,4 +1,5 @@
-//! The commands of the README's first section, as they are printed and in their order.
+//! The commands of the README's first section, and then the first examples of docs/start/run.md, as they are printed and
+//! in their order.
 
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
@@ -12,10 +13,15 @@ const CARGO: &str = r#"cargo() { target/debug/isthmus "${@:3}"; }"#;
 /// Fails if a sidecar of the demo has taken the shop's port of the machine.
 const BIND_PORT: &str = r#"python3 -c 'import socket; socket.create_server(("", 8000))'"#;
 
-fn commands() -> String {
-    let readme = fs::read_to_string(Path::new(REPOSITORY).join("README.md")).unwrap();
-    let section = readme.split("\n## ").find(|section| section.starts_with("Try it")).unwrap();
+/// Returns the shell blocks of the section of a page that begins with `heading`.
+fn shell_blocks(page: &str, heading: &str) -> String {
+    let text = fs::read_to_string(Path::new(REPOSITORY).join(page)).unwrap();
+    let section = text.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
     section.split("```").filter_map(|block| block.strip_prefix("sh\n")).collect()
+}
+
+fn commands() -> String {
+    [shell_blocks("README.md", "Try it"), shell_blocks("docs/start/run.md", "# Run your own programs")].concat()
 }
 
 /// Runs commands in an imitation of a built clone, and returns their output. They get a network of their own, because
@@ -29,8 +35,6 @@ fn follow(commands: &str, as_user: &[&str]) -> String {
     for tool in ["nft", "iptables", "ip"] {
         symlink("/bin/false", programs.join(tool)).unwrap();
     }
-    // Beside other tests, a server may need longer to start than a first call waits for it.
-    fs::write(clone.path().join(".curlrc"), "fail\nretry 6\nretry-all-errors\n").unwrap();
     symlink("/bin/true", clone.path().join("test.sh")).unwrap();
     symlink(Path::new(REPOSITORY).join("deploy"), clone.path().join("deploy")).unwrap();
 
@@ -40,6 +44,10 @@ fn follow(commands: &str, as_user: &[&str]) -> String {
     shell.current_dir(clone.path()).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
     shell.env("HOME", clone.path()).env("TMPDIR", clone.path());
     let output = succeed(shell);
+    // One of these clusters answers before it is killed, and the other one afterwards.
+    for answer in ["us-east answers", "eu-west answers"] {
+        assert!(output.lines().any(|line| line == answer), "{output}");
+    }
     assert_eq!(output.matches("<title>Directory listing").count(), 2, "{output}");
     assert_eq!(output.matches("ending shop, because the mesh").count(), 2, "{output}");
     output
