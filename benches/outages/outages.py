@@ -1,4 +1,4 @@
-"""The 22 situations. They are modelled on public reports of incidents."""
+"""The 22 simulated outages."""
 
 from behaviours import fails, hangs, has_failing_database, has_lossy_network, is_slow, refuses_when_full, warms_up
 from pods import Service

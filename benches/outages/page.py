@@ -72,7 +72,7 @@ Pods work by sleeping, so many trials run at once, as separate services of one m
 if the processors were over {MAX_CPU_PERCENT} % busy, or if the event loop of pods and callers was over {MAX_LAG_P95_MS} ms late \
 at p95 or ever {MAX_LAG_MS} ms late.
 
-The situations are small models of public incident reports, and one run gives no confidence interval. They do not cover large \
+The situations are small simulations of outages, and one run gives no confidence interval. They do not cover large \
 bodies, many callers, or applications that slow down as their concurrency rises."""
 
 
