@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 webhooks:
   - name: pod-opt-out.ambient-pod.injection.isthmus.dev
     clientConfig:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   # Not minAvailable: with one replica it would block the drain of its node.
   maxUnavailable: 1
@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -62,7 +62,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 ---
 # spiffe://<cluster>.<mesh>/ns/isthmus-system/sa/federation
@@ -75,7 +75,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 ---
 # spiffe://<cluster>.<mesh>/ns/isthmus-system/sa/gateway
@@ -88,7 +88,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 ---
 apiVersion: v1
@@ -99,12 +99,12 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 data:
   cluster: CLUSTER_NAME
   mesh: "mesh.local"
   # The image of the sidecars.
-  image: "localhost/isthmus:0.5.0"
+  image: "localhost/isthmus:0.6.0"
   mesh.yaml: |
     # Settings of the whole cluster, for control and the webhook.
     injection:
@@ -188,7 +188,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   # The way to the dashboard, and to no other port of control.
   - apiGroups: [""]
@@ -210,7 +210,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   # The way to the dashboard, and to no other port of control.
   - apiGroups: [""]
@@ -236,7 +236,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   # The objects from which the configuration is compiled.
   - apiGroups: [""]
@@ -410,7 +410,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -431,7 +431,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -450,7 +450,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: isthmus-control}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -464,7 +464,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   # The Secrets of the CA and of the federation key. If two replicas create one at the same time, one of them must fail, so they
   # use POST, for which `create` cannot be limited by name.
@@ -507,7 +507,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -521,7 +521,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   selector:
     app.kubernetes.io/name: isthmus
@@ -544,7 +544,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   selector:
     app.kubernetes.io/name: isthmus
@@ -562,7 +562,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   selector:
     app.kubernetes.io/name: isthmus
@@ -579,7 +579,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Cluster
@@ -605,7 +605,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 2
   # A new replica starts before an old one stops, and takes over its decisions.
@@ -622,7 +622,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: control
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -663,7 +663,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: control
-          image: "localhost/isthmus:0.5.0"
+          image: "localhost/isthmus:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [control, --config, /etc/isthmus/control.yaml]
           env:
@@ -721,7 +721,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 2
   strategy:
@@ -737,7 +737,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: gateway
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -780,7 +780,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: gateway
-          image: "localhost/isthmus:0.5.0"
+          image: "localhost/isthmus:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [gateway, --config, /etc/isthmus/gateway.yaml]
           env:
@@ -847,7 +847,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 1
   serviceName: isthmus-federation
@@ -861,7 +861,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: federation
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -883,7 +883,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: federation
-          image: "localhost/isthmus:0.5.0"
+          image: "localhost/isthmus:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [federation, --config, /etc/isthmus/federation.yaml]
           env:
@@ -960,7 +960,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 webhooks:
   # isthmus.dev/inject on the namespace, and not on the pod.
   - name: namespace.injection.isthmus.dev
@@ -1141,7 +1141,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 webhooks:
   - name: validation.isthmus.dev
     clientConfig:
@@ -1175,7 +1175,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1207,7 +1207,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -1235,7 +1235,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   policyName: isthmus-failoverpolicies
   validationActions: [Deny]
@@ -1247,7 +1247,7 @@ metadata:
   labels:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   policyName: isthmus-endpointslices
   validationActions: [Deny]

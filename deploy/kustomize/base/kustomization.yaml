@@ -5,9 +5,9 @@
 #     - target: {kind: ConfigMap, name: isthmus}
 #       patch: |
 #         - {op: replace, path: /data/cluster, value: us-east}
-#         - {op: replace, path: /data/image, value: "registry.example/isthmus:0.5.0"}     # of the sidecars
+#         - {op: replace, path: /data/image, value: "registry.example/isthmus:0.6.0"}     # of the sidecars
 #   images:
-#     - {name: localhost/isthmus, newName: registry.example/isthmus, newTag: 0.5.0}       # of the components
+#     - {name: localhost/isthmus, newName: registry.example/isthmus, newTag: 0.6.0}       # of the components
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

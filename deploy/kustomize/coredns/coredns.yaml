@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   # The ConfigMap with the block for clusterset.local.
   - apiGroups: [""]
@@ -31,7 +31,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control-coredns}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: egress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: egress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 ---
 apiVersion: v1
@@ -39,7 +39,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: egress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     istio: egressgateway
     app: istio-egressgateway
 spec:
@@ -59,7 +59,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: egress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 2
   strategy:
@@ -75,7 +75,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: egress
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
         istio: egressgateway
@@ -120,7 +120,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: egress
-          image: "localhost/isthmus:0.5.0"
+          image: "localhost/isthmus:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [proxy, --pod]
           env:

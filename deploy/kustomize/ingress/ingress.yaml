@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: ingress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -27,7 +27,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: ingress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 ---
 apiVersion: v1
@@ -39,7 +39,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: ingress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
     istio: ingressgateway
     app: istio-ingressgateway
 spec:
@@ -60,7 +60,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: ingress
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 2
   strategy:
@@ -76,7 +76,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: ingress
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
         istio: ingressgateway
@@ -121,7 +121,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: ingress
-          image: "localhost/isthmus:0.5.0"
+          image: "localhost/isthmus:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [proxy, --pod]
           env:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   podSelector:
     matchLabels:
@@ -36,7 +36,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: federation
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   podSelector:
     matchLabels:
@@ -65,7 +65,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: gateway
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   podSelector:
     matchLabels:
@@ -90,7 +90,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   podSelector:
     matchExpressions:
@@ -115,7 +115,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: cluster-proxy
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   podSelector:
     matchLabels:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   # The label and the owner of a retiring pod. The admission policy isthmus-retiring-pods limits this.
   - apiGroups: [""]
@@ -30,7 +30,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-control-node}
 subjects:
   - {kind: ServiceAccount, name: control, namespace: isthmus-system}
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -67,7 +67,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: control
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   policyName: isthmus-retiring-pods
   validationActions: [Deny]
@@ -80,7 +80,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 description: The node agent of Isthmus gets the next free room on its node, and evicts no pod for it.
 # The highest value outside the classes of Kubernetes itself, which always preempt.
 value: 1000000000
@@ -96,7 +96,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   # It is not meant as a limit.
   hard: {pods: 100k}
@@ -114,7 +114,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 ---
 # A terminating agent takes its pods out of the mesh if the namespace is being deleted, or if both this permission and the
@@ -128,7 +128,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   - apiGroups: [""]
     resources: [namespaces]
@@ -145,7 +145,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 rules:
   - apiGroups: [""]
     resources: [services]
@@ -161,7 +161,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-node}
 subjects:
   - {kind: ServiceAccount, name: node, namespace: isthmus-system}
@@ -175,7 +175,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: isthmus-wait}
 subjects:
   - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:serviceaccounts"}
@@ -190,7 +190,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   ports:
     - {name: tcp-discard, port: 9, targetPort: 9, protocol: TCP}
@@ -204,7 +204,7 @@ metadata:
     app.kubernetes.io/name: isthmus
     app.kubernetes.io/component: node
     app.kubernetes.io/part-of: isthmus
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   updateStrategy:
     type: RollingUpdate
@@ -220,7 +220,7 @@ spec:
         app.kubernetes.io/name: isthmus
         app.kubernetes.io/component: node
         app.kubernetes.io/part-of: isthmus
-        app.kubernetes.io/version: "0.5.0"
+        app.kubernetes.io/version: "0.6.0"
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
@@ -244,7 +244,7 @@ spec:
         - operator: Exists
       containers:
         - name: agent
-          image: "localhost/isthmus:0.5.0"
+          image: "localhost/isthmus:0.6.0"
           imagePullPolicy: IfNotPresent
           args: [node-agent, --config, /etc/isthmus/node.yaml]
           env:
