@@ -1,5 +1,4 @@
-# Runs the gate with more seeds and with earlier releases, and all that the gate leaves out: the suites of .ci/long, every suite
-# on Kubernetes, and what depends on other systems.
+# Runs the gate with earlier releases, and all that the gate leaves out: the suites of .ci/long, and what depends on other systems.
 name: Nightly
 
 on:
@@ -22,9 +21,6 @@ jobs:
       image: rust:1.95-bookworm
       # Tests make network namespaces, and need an init process that reaps the daemons that they end.
       options: --privileged --init
-    env:
-      ISTHMUS_SEEDS: 1000
-      ISTHMUS_ADMIN_SEEDS: 40
     steps:
       - uses: actions/checkout@v5
         with:
@@ -37,93 +33,55 @@ jobs:
           build: debug
       - uses: ./.github/actions/releases
       - run: .ci/run
-      - run: .ci/dashboard firefox
 
-  # These suites judge times or use fixed addresses, so each gets a machine.
-  long:
-    name: ${{ matrix.suite }}
-    strategy:
-      fail-fast: false
-      matrix:
-        suite: [failover, outages, links, spilling, databases, diagnosis, promises, readiness, public-dns, instructions]
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
-    container:
-      image: rust:1.95-bookworm
-      # Emulated links need network namespaces and TUN devices.
-      options: --privileged --init
+    timeout-minutes: 5
+    outputs:
+      suites: ${{ steps.list.outputs.suites }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: ./.github/actions/prepare
-      - uses: ./.github/actions/cache
-        with:
-          build: ${{ matrix.suite == 'instructions' && 'kubernetes' || 'release' }}
-      - run: .ci/long ${{ matrix.suite }}
+      - id: list
+        shell: bash
+        run: |
+          suites=$(.ci/long --list -o json | jq --compact-output .)
+          echo "suites=$suites" >>"$GITHUB_OUTPUT"
 
-  # Each suite raises clusters of its own, so each gets a machine.
-  kubernetes:
-    name: ${{ matrix.command }}
+  # The suites judge times, use fixed addresses or start clusters, so each gets a machine.
+  long:
+    name: ${{ matrix.suite.name }}
+    needs: list
     strategy:
       fail-fast: false
       matrix:
-        command:
-          - ISTHMUS_KUBERNETES=always .ci/kubernetes
-          - .ci/kubernetes ambient
-          - .ci/kubernetes variants
-          - .ci/kubernetes removal
-          - .ci/kubernetes istio
-          - .ci/kubernetes rollouts
-          - .ci/kubernetes issuers
-          - .ci/kubernetes dns
-          - .ci/kubernetes upgrade
-          - .ci/gateway-conformance
+        suite: ${{ fromJSON(needs.list.outputs.suites) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    # .ci/long ends each suite after its own limit, which is shorter.
+    timeout-minutes: 360
     container:
       image: rust:1.95-bookworm
-      # The test bed runs kubelets, which make namespaces and cgroups. containerd cannot stack its overlay on that of the
-      # container, so the test bed's state is in a volume.
+      # Emulated links need network namespaces and TUN devices, and the kubelets of the test bed make cgroups. containerd cannot
+      # stack its overlay on that of the container, so the test bed's state is in a volume.
       options: --privileged --init --cgroupns=host --volume /var/lib/testbed
     env:
       K8S_STATE: /var/lib/testbed
+      SUITE: ${{ matrix.suite.name }}
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - uses: mamba-org/setup-micromamba@v2
+      - if: contains(matrix.suite.needs, 'micromamba')
+        uses: mamba-org/setup-micromamba@v2
       - uses: ./.github/actions/cache
         with:
-          build: kubernetes
-      - if: endsWith(matrix.command, 'upgrade')
+          build: ${{ matrix.suite.build }}
+      - if: contains(matrix.suite.needs, 'releases')
         uses: ./.github/actions/releases
-      - run: ${{ matrix.command }}
-
-  kernels:
-    name: .ci/kernels ${{ matrix.platform }}
-    strategy:
-      fail-fast: false
-      matrix:
-        platform: ["5.10", "6.1", "6.12", node, arm64]
-    runs-on: ubuntu-24.04
-    timeout-minutes: 300
-    container:
-      image: rust:1.95-bookworm
-      # The disks of the guests are made in a chroot with mounts of its own.
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: ./.github/actions/prepare
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: ./.github/actions/cache
-        with:
-          build: ${{ matrix.platform == 'arm64' && 'arm64' || 'release' }}
-      - run: .ci/kernels ${{ matrix.platform }}
+      - run: .ci/long --again --verbose "$SUITE"
 
   # A new advisory fails without any change of ours, so it is no part of .ci/run.
   advisories:

@@ -52,8 +52,10 @@ class Machine:
 def machine(mesh: Mesh) -> None:
     """a machine behind NAT joins; only the pod that a policy names calls its PostgreSQL, and its own calls fail over"""
     programs = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
-    if not mesh.options.only or not programs:
-        raise Skipped("needs --only machine, the test bed and PostgreSQL")
+    if not mesh.options.only:
+        raise Skipped("needs --only machine, and the test bed")
+    if not programs:
+        raise Skipped("needs PostgreSQL")
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         office = Machine(stack.enter_context(behind_router()), directory, mesh.isthmus.binary)

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034  # The scripts that source this file use its variables.
 # Every script of this directory sources this file. It names the releases of Istio and Envoy, and says where their files are kept.
-# docs/development/testing.md#a-real-istio describes the installation.
+# docs/development/test-bed.md#a-real-istio describes the installation.
 
 . "$(dirname "${BASH_SOURCE[0]}")/../env.sh"
 # A commit of August 2026. Istio tags its releases without the "v" that Go needs, so the module has no other kind of version.

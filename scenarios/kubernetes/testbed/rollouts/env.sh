@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034  # The scripts that source this file use its variables.
 # Every script of this directory sources this file. It names the releases of the programs, and says where their files are kept.
-# docs/development/testing.md#flagger-and-argo-rollouts describes the installation.
+# docs/development/test-bed.md#flagger-and-argo-rollouts describes the installation.
 
 . "$(dirname "${BASH_SOURCE[0]}")/../env.sh"
 FLAGGER=github.com/fluxcd/flagger@v1.36.1
