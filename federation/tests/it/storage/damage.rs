@@ -69,7 +69,7 @@ async fn assert_same_or_refused(path: &Path, original: &[u8], case: &str) {
 
 #[tokio::test]
 async fn a_flipped_bit_never_changes_the_log_of_any_release() {
-    for release in ["0.1.0", "0.2.0", "0.3.0", "0.4.0"] {
+    for release in ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"] {
         let folder = tempfile::tempdir().unwrap();
         let path = released_files(release, folder.path()).join("log.redb");
         let mut log = Log::open(&path, false).unwrap();

@@ -4,10 +4,10 @@
 /// the async function with the name of the module. A further test fails if a release is missing in the lists below.
 macro_rules! test_each_release {
     (recorded, $check:ident $(, $attribute:meta)?) => {
-        test_each_release!(@module recorded, $check, [$($attribute)?], v0_1_0, v0_2_0, v0_3_0, v0_4_0);
+        test_each_release!(@module recorded, $check, [$($attribute)?], v0_1_0, v0_2_0, v0_3_0, v0_4_0, v0_5_0);
     };
     (supported, $check:ident $(, $attribute:meta)?) => {
-        test_each_release!(@module supported, $check, [$($attribute)?], v0_3_0, v0_4_0);
+        test_each_release!(@module supported, $check, [$($attribute)?], v0_4_0, v0_5_0);
     };
     (@module $versions:ident, $check:ident, $attributes:tt, $($test:ident),+) => {
         mod $check {
