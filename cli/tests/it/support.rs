@@ -1,6 +1,7 @@
 //! Runs the binary in tests, and checks its output and its processes.
 
 use std::{
+    ffi::OsString,
     io::{BufRead, BufReader, Read},
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
@@ -34,7 +35,7 @@ impl TestMesh {
     /// Returns a command for this mesh, to which a test can add variables.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_isthmus"));
-        command.env("ISTHMUS_STATE_DIR", self.state()).args(args);
+        command.env("ISTHMUS_STATE_DIR", self.state()).env("PATH", path_without_program()).args(args);
         if args.first() == Some(&"up") {
             command.args(["--first-number", &self.number.to_string()]);
         }
@@ -108,6 +109,16 @@ impl Drop for TestMesh {
     fn drop(&mut self) {
         let _ = self.run(&["down"]);
     }
+}
+
+/// Returns `PATH` without the directories in which a shell finds the program under test. The program's hints depend on
+/// that, and the README tells users to add such a directory.
+fn path_without_program() -> OsString {
+    let program = Path::new(env!("CARGO_BIN_EXE_isthmus")).canonicalize().expect("the program exists");
+    let has_program = |directory: &PathBuf| directory.join("isthmus").canonicalize().is_ok_and(|file| file == program);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::join_paths(std::env::split_paths(&path).filter(|directory| !has_program(directory)))
+        .expect("the directories come from PATH")
 }
 
 fn boxed(stream: impl Read + Send + 'static) -> Box<dyn Read + Send> {
