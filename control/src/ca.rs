@@ -33,6 +33,7 @@ use crate::{
     config::Config,
     error::Error,
     reconciler::{Handle, Input},
+    tasks::SpawnBoxed,
     webhook,
 };
 
@@ -102,7 +103,7 @@ impl Authority {
         let (pem_sender, pem_receiver) = watch::channel(self.roots_pem());
         let (publishing, publishing_drain) =
             (publish_roots(self.0.watch_roots(), pem_sender, reconciler), drain.clone());
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             let _ = publishing_drain.unless_draining(publishing).await;
         });
         let Options { source, shared_secret, events } = options;
@@ -114,7 +115,7 @@ impl Authority {
         };
         let sync = CaSync::new(self.0.clone(), shared_secret, rotation).with_delays(delays);
         let trust = sync.handle();
-        tasks.spawn(sync.run(drain.clone()));
+        tasks.spawn_boxed(sync.run(drain.clone()));
         (pem_receiver, status, trust)
     }
 

@@ -38,7 +38,7 @@ use tokio::{net::TcpListener, task::JoinSet};
 use self::{access::Access, actions::Actions, calls::Calls, refusal::Refusal};
 use crate::{
     ca::Authority, config::Config, error::Error, federation::exchange::Exchange, observe::Observer, reconciler::Handle,
-    webhook,
+    tasks::SpawnBoxed, webhook,
 };
 
 const API: &str = "/api/v1";
@@ -70,7 +70,7 @@ impl Dashboard {
         let (common, is_in_pod) = (&config.common, config.kubernetes.is_some());
         let calls =
             Calls { cluster: common.cluster.clone(), reconciler, exchange, rehearsal: observer.rehearsal.clone() };
-        tasks.spawn(calls.clone().serve(drain.clone()));
+        tasks.spawn_boxed(calls.clone().serve(drain.clone()));
         let views = views::routes(observer.clone());
         let api = views
             .clone()
@@ -80,7 +80,7 @@ impl Dashboard {
         // Port forwarding leads to 127.0.0.1 of a pod.
         let local = if is_in_pod { family::LOCALHOST } else { common.local_address() };
         if let Some(listener) = bind(SocketAddr::new(local, ports::DASHBOARD)) {
-            tasks.spawn(http1::serve(
+            tasks.spawn_boxed(http1::serve(
                 listener,
                 site(api.clone()).layer(from_fn(guard::refuse_host_names)),
                 drain.clone(),
@@ -92,8 +92,8 @@ impl Dashboard {
         {
             let certificate = authority.webhook_certificate()?;
             let site = site(api.layer(from_fn_with_state(access, access::require_viewer)));
-            tasks.spawn(webhook::server::serve(listener, certificate.server_config(), site, drain.clone()));
-            tasks.spawn(certificate.clone().run_renewal(drain.clone()));
+            tasks.spawn_boxed(webhook::server::serve(listener, certificate.server_config(), site, drain.clone()));
+            tasks.spawn_boxed(certificate.clone().run_renewal(drain.clone()));
             certificates.add("dashboard", move || certificate.validity());
         }
         Ok(Router::new().nest(API, views))

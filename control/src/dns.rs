@@ -18,6 +18,7 @@ use self::{host::WorkloadServices, imports::ImportedServices};
 use crate::{
     error::Error,
     reconciler::{LocalSettings, compiler::Compiled},
+    tasks::SpawnBoxed,
 };
 
 /// Who asks the server.
@@ -50,7 +51,7 @@ pub fn start(
             let address = SocketAddr::new(common.local_address(), ports::DNS);
             let zone = Zone::default();
             let serving = dns::serve(address, zone.clone(), drain.clone());
-            tasks.spawn(serving.map_err(|source| Error::Listen { address, source })?);
+            tasks.spawn_boxed(serving.map_err(|source| Error::Listen { address, source })?);
             zone
         }
         Clients::ClusterDns { .. } => {
@@ -58,14 +59,14 @@ pub fn start(
             let zone = Zone::for_cluster_dns();
             // Other names are refused. This pod's own resolver is the server that asks, so forwarding could loop.
             let serving = dns::serve_forwarding(address, zone.clone(), None, drain.clone());
-            tasks.spawn(serving.map_err(|source| Error::Listen { address, source })?);
+            tasks.spawn_boxed(serving.map_err(|source| Error::Listen { address, source })?);
             zone
         }
     };
     // A server that passed queries on to its own address would never answer them.
     let workload = settings.dns_for.filter(|workload| *workload != common.local_address());
     let sidecar = workload.map(|workload| SocketAddr::new(workload, ports::DNS));
-    tasks.spawn(follow(zone, Arc::new(settings.clone()), sidecar, clients, compiled));
+    tasks.spawn_boxed(follow(zone, Arc::new(settings.clone()), sidecar, clients, compiled));
     Ok(())
 }
 

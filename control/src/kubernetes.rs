@@ -39,6 +39,7 @@ use crate::{
     config::Config,
     error::Error,
     sources::api_server::AmbientChannels,
+    tasks::SpawnBoxed,
     webhook::Injector,
 };
 
@@ -207,11 +208,11 @@ impl Kubernetes {
             let injector = Injector::new(Arc::clone(&values.current), Arc::new(move |name: &str| known.labels(name)));
             let injector = injector.with_failures(failures).with_topology(topology.subscribe());
             webhooks::start(config, injector, authority, observability, (tasks, drain))?;
-            tasks.spawn(values.follow(drain.clone()));
+            tasks.spawn_boxed(values.follow(drain.clone()));
         }
-        tasks.spawn(roots_configmap::run(client.clone(), namespaces.clone(), roots.clone(), drain.clone()));
-        tasks.spawn(webhook_removal::run(client.clone(), namespace, namespaces));
-        tasks.spawn(webhook_ca_bundle::run(client, roots, drain.clone()));
+        tasks.spawn_boxed(roots_configmap::run(client.clone(), namespaces.clone(), roots.clone(), drain.clone()));
+        tasks.spawn_boxed(webhook_removal::run(client.clone(), namespace, namespaces));
+        tasks.spawn_boxed(webhook_ca_bundle::run(client, roots, drain.clone()));
         Ok(())
     }
 }

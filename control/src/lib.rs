@@ -17,7 +17,7 @@
 //!
 //! | module | purpose |
 //! | --- | --- |
-//! | [`mod@run`], [`config`], [`error`], [`metrics`] | the process, its configuration, its errors, its metrics |
+//! | [`mod@run`], [`config`], [`error`], [`metrics`], `tasks` | the process, its configuration, its errors, its metrics, its tasks |
 //! | [`sources`], [`objects`] | objects from YAML files or from the API server; the last valid version of each |
 //! | [`registry`], [`clients`] | the registered workloads; the connected proxies and gateways, and what each rejected |
 //! | [`reconciler`] | compiles all inputs, versions the result, and decides every 500 ms |
@@ -67,6 +67,7 @@ pub mod replicas;
 pub mod rollouts;
 pub mod run;
 pub mod sources;
+mod tasks;
 pub mod tracers;
 pub mod trust;
 pub mod webhook;

@@ -42,7 +42,7 @@ use tokio::{
 
 pub use self::authority::Authority;
 use self::{collector::Collector, matrix::MatrixCache, store::Store};
-use crate::{config::Config, federation::exchange::Exchange, readiness, reconciler::Handle};
+use crate::{config::Config, federation::exchange::Exchange, readiness, reconciler::Handle, tasks::SpawnBoxed};
 
 /// A handle to the dashboard's data. Clones share it.
 ///
@@ -81,7 +81,7 @@ impl Observer {
             rehearsal: readiness::Handle::new(),
         };
         let (this, cluster, drain) = (observer.clone(), config.common.cluster.clone(), drain.clone());
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             if let Some(history) = history
                 && drain.unless_draining(history.restore(&state_dir)).await.is_none()
             {

@@ -42,6 +42,7 @@ use crate::{
     reconciler::{Handle, gauges::GaugeSource, snapshot_cache::Snapshot},
     replicas::{self, grpc::ActiveStateReceiver},
     sources::istio_roots,
+    tasks::SpawnBoxed,
 };
 
 /// Runs one cluster's control plane until the drain.
@@ -94,8 +95,8 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
     let (reconciler, active_state, exchange) = startup.start_tasks(options, cluster.as_ref(), &mut tasks).await?;
     let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
     let key_rotation = KeyRotation::new(config.common.cluster.clone(), key_store.clone(), exchange.clone());
-    tasks.spawn(key_rotation.clone().run(drain.clone()));
-    tasks.spawn(key_store.record_members(exchange.clone(), drain.clone()));
+    tasks.spawn_boxed(key_rotation.clone().run(drain.clone()));
+    tasks.spawn_boxed(key_store.record_members(exchange.clone(), drain.clone()));
     let ca = authority.service(cluster.as_ref().map(Kubernetes::token_reviewer));
     let events = cluster.as_ref().map(|cluster| cluster.events(&config, (&mut tasks, &drain)));
     let trust_domain = config.common.cluster.trust_domain(&config.common.mesh);
@@ -107,7 +108,7 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
         ca::Options { source: plugin_source, shared_secret: cluster.as_ref().map(Kubernetes::shared_secret), events };
     let admin = admin.router(revocations.router());
     let revocation_problems = revocations.watch_problems();
-    tasks.spawn(revocations.run(options.clone(), reconciler.clone(), drain.clone()));
+    tasks.spawn_boxed(revocations.run(options.clone(), reconciler.clone(), drain.clone()));
     let (roots, ca_status, trust) = authority.start_sync(&config, options, reconciler.clone(), (&mut tasks, &drain));
     let observed =
         observe::Authority::new(&config, authority.ca(), trust.clone(), ca_status.clone(), certificates.clone())
@@ -115,7 +116,7 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
     let observer =
         Observer::start(&config, (reconciler.clone(), exchange.clone()), observed, history, (&mut tasks, &drain));
     let questions = catalog::READINESS_QUESTIONS.register(&registry)?;
-    tasks.spawn(observer.clone().rehearse(exchange.clone(), questions, drain.clone()));
+    tasks.spawn_boxed(observer.clone().rehearse(exchange.clone(), questions, drain.clone()));
     let admin = admin.metrics(observer.clone());
     let authors = Authors::new(&config, cluster.as_ref().map(Kubernetes::client));
     let admin = admin::host_network::guard(admin, &config.common, Arc::clone(&authors.access));
@@ -124,7 +125,7 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
     let admin = admin.router(dashboard.start(&config, (&authority, &certificates), (&mut tasks, &drain))?);
     if let Some(cluster) = cluster {
         if let Some(istio) = &config.istio {
-            tasks.spawn(istio_roots::follow(
+            tasks.spawn_boxed(istio_roots::follow(
                 cluster.client(),
                 istio.namespace.clone(),
                 reconciler.clone(),
@@ -145,7 +146,7 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
         admin.router(admin::router(reconciler, authors.clone())).router(admin::ca_router(ca_status)).config_dump(dump);
     let admin = admin.router(admin::federation_key::router(key_rotation, authors.clone()));
     let admin = admin.router(admin::trust::router(trust, authors));
-    tasks.spawn(admin.serve(registry, readiness, drain.clone()));
+    tasks.spawn_boxed(admin.serve(registry, readiness, drain.clone()));
     tracing::info!(cluster = %config.common.cluster, address = %config.common.address, "control runs");
     drain.draining().await;
     wait_for_tasks(tasks).await;
@@ -205,7 +206,7 @@ fn serve(
         drain.clone(),
     ));
     let routes = routes.add_service(ca_server).add_service(replicas).add_service(history);
-    tasks.spawn(grpc::serve_watched(
+    tasks.spawn_boxed(grpc::serve_watched(
         listener,
         tls,
         Some(identity.clone()),

@@ -169,6 +169,7 @@ impl Config {
     ///
     /// # Errors
     /// [`ConfigError`], with file, line, field and reason.
+    #[inline] // Isthmus does not call it, so this spares the build a second reader of all these types.
     pub fn load(file: &Path) -> Result<Self, ConfigError> {
         load_yaml(file)
     }

@@ -8,7 +8,10 @@ use isthmus_kubernetes::{
 use isthmus_runtime::drain::Drain;
 use tokio::{sync::mpsc, task::JoinSet};
 
-use crate::webhook::{InjectionFailure, Owner};
+use crate::{
+    tasks::SpawnBoxed,
+    webhook::{InjectionFailure, Owner},
+};
 
 /// Starts to write Events until the drain. Returns the queue for failures; webhooks do not wait for it.
 pub(super) fn start(
@@ -20,7 +23,7 @@ pub(super) fn start(
     let (failure_sender, mut failures) = mpsc::channel(events::QUEUE_CAPACITY);
     let event_sender = events::start(client, instance, tasks, drain);
     let drain = drain.clone();
-    tasks.spawn(async move {
+    tasks.spawn_boxed(async move {
         while let Some(Some(failure)) = drain.unless_draining(failures.recv()).await {
             let _ = event_sender.try_send(to_event(failure));
         }

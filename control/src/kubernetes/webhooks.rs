@@ -11,6 +11,7 @@ use crate::{
     ca::Authority,
     config::Config,
     error::Error,
+    tasks::SpawnBoxed,
     webhook::{self, Injector},
 };
 
@@ -30,8 +31,8 @@ pub(super) fn start(
     let certificate = authority.webhook_certificate()?;
     let shown_certificate = certificate.clone();
     observability.certificates.add("webhook", move || shown_certificate.validity());
-    tasks.spawn(certificate.clone().run_renewal(drain.clone()));
+    tasks.spawn_boxed(certificate.clone().run_renewal(drain.clone()));
     let (metrics, serving) = (webhook::Metrics::new(observability.registry)?, drain.clone());
-    tasks.spawn(async move { webhook::serve(listener, certificate, injector, metrics, serving).await });
+    tasks.spawn_boxed(async move { webhook::serve(listener, certificate, injector, metrics, serving).await });
     Ok(())
 }

@@ -17,7 +17,8 @@ pub(super) struct PackedNeeds {
 
 impl PackedNeeds {
     pub(super) fn unpack(&self) -> serde_json::Result<Needs> {
-        serde_json::from_str(&self.json)
+        // Needs are read from bytes elsewhere. A reader of strings would be compiled for all their types again.
+        serde_json::from_slice(self.json.as_bytes())
     }
 }
 

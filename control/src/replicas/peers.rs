@@ -16,7 +16,10 @@ use isthmus_runtime::{
 use tokio::{sync::watch, task::JoinSet};
 
 use super::follower::Follower;
-use crate::reconciler::{Handle, Input};
+use crate::{
+    reconciler::{Handle, Input},
+    tasks::SpawnBoxed,
+};
 
 /// The address of each replica by the name of its pod, this one included.
 pub type ReplicaAddresses = BTreeMap<String, IpAddr>;
@@ -82,7 +85,7 @@ impl Peers {
             ca: self.ca.clone(),
             streams: BTreeMap::new(),
         };
-        tasks.spawn(follower.run(stopped));
+        tasks.spawn_boxed(follower.run(stopped));
         trigger
     }
 }

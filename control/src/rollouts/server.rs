@@ -20,7 +20,7 @@ use serde::Deserialize;
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{Answer, Answers, no_rollout};
-use crate::error::Error;
+use crate::{error::Error, tasks::SpawnBoxed};
 
 /// The answers of the last decision. `None` until control knows its objects and the other clusters.
 pub type AnswerReceiver = watch::Receiver<Option<Answers>>;
@@ -49,7 +49,7 @@ pub fn start(
     drain: &Drain,
 ) -> Result<(), Error> {
     let listener = listen::tcp(address).map_err(|source| Error::Listen { address, source })?;
-    tasks.spawn(http1::serve(listener, router(answers), drain.clone()));
+    tasks.spawn_boxed(http1::serve(listener, router(answers), drain.clone()));
     Ok(())
 }
 

@@ -46,6 +46,7 @@ use crate::{
     },
     rollouts,
     sources::{api_server, files, gateway_api, resolver::Resolver},
+    tasks::SpawnBoxed,
 };
 
 /// Queue length between the watch stream and the publisher, for versions published under this cluster's name.
@@ -177,11 +178,11 @@ impl<'a> Startup<'a> {
         // On a host, no controller asks from another machine.
         let address = if is_in_pod { self.config.common.address } else { self.config.common.local_address() };
         rollouts::server::start((address, ports::ROLLOUTS).into(), reconciler.rollout_answers(), tasks, &drain)?;
-        tasks.spawn(reconciler.run(inputs, drain.clone()));
+        tasks.spawn_boxed(reconciler.run(inputs, drain.clone()));
         let leader_status = self.start_sources(&handle, compiled_receiver.clone(), tasks).await?;
         let exchange = self.start_exchange(tasks)?;
-        tasks.spawn(self.watch_stream(handle.clone(), exchange.clone(), versions_sender)?.run(drain.clone()));
-        tasks.spawn(
+        tasks.spawn_boxed(self.watch_stream(handle.clone(), exchange.clone(), versions_sender)?.run(drain.clone()));
+        tasks.spawn_boxed(
             self.publish_stream(
                 handle.clone(),
                 exchange.clone(),
@@ -190,7 +191,7 @@ impl<'a> Startup<'a> {
             )?
             .run(drain.clone()),
         );
-        tasks.spawn(follow_trust_roots(handle.snapshots(), self.identity.clone()));
+        tasks.spawn_boxed(follow_trust_roots(handle.snapshots(), self.identity.clone()));
         let clients = match self.config.object_source()? {
             ObjectSource::Kubernetes(api_server) => {
                 dns::Clients::ClusterDns { has_cluster_proxy: api_server.cluster_proxy.is_some() }
@@ -214,12 +215,12 @@ impl<'a> Startup<'a> {
             ObjectSource::Files(directory) => {
                 let source =
                     files::Source::open(directory.clone(), self.state_file("sources.json"), reconciler.clone())?;
-                tasks.spawn(source.run(self.drain.clone()));
+                tasks.spawn_boxed(source.run(self.drain.clone()));
             }
             ObjectSource::Kubernetes(access) => {
                 leader_status.send_replace(LeaderStatus::Unknown);
                 let (replicas, replica_receiver) = (self.replicas.clone(), self.replicas.subscribe());
-                tasks.spawn(self.peers(reconciler.clone(), replica_receiver)?.run(self.drain.clone()));
+                tasks.spawn_boxed(self.peers(reconciler.clone(), replica_receiver)?.run(self.drain.clone()));
                 let source = api_server::Source::open(
                     access.clone(),
                     (self.config.common.cluster.clone(), self.config.common.name.clone()),
@@ -233,7 +234,7 @@ impl<'a> Startup<'a> {
             }
         }
         if let Some(resolver) = Resolver::from_config(self.config) {
-            tasks.spawn(resolver.run(reconciler.clone(), self.drain.clone()));
+            tasks.spawn_boxed(resolver.run(reconciler.clone(), self.drain.clone()));
         }
         Ok(leader_status_receiver)
     }
@@ -261,7 +262,7 @@ impl<'a> Startup<'a> {
         let exchange = Exchange::new(self.member_channel()?);
         let key = federation_key::load_or_create(self.config.federation_key())?;
         let (mesh, cluster) = (self.settings.mesh.clone(), self.settings.cluster.clone());
-        tasks.spawn(ExchangeStream { exchange: exchange.clone(), mesh, cluster, key }.run(self.drain.clone()));
+        tasks.spawn_boxed(ExchangeStream { exchange: exchange.clone(), mesh, cluster, key }.run(self.drain.clone()));
         Ok(exchange)
     }
 

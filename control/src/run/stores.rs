@@ -8,6 +8,7 @@ use crate::{
     durable::{Backend, Durable, Response, Store},
     kubernetes::Kubernetes,
     reconciler::{Handle, Reconciler},
+    tasks::SpawnBoxed,
 };
 
 pub(super) struct Backends<'a> {
@@ -35,7 +36,7 @@ impl Backends<'_> {
             async move { handle.call(move |reconciler| receive(reconciler, response)).await }
         });
         let drain = self.drain.clone();
-        tasks.spawn(async move {
+        tasks.spawn_boxed(async move {
             drain.unless_draining(Box::pin(serving)).await;
         });
     }

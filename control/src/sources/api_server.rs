@@ -48,6 +48,7 @@ use crate::{
     objects::{Diagnostic, FileStatus, Objects, SourceSnapshot},
     reconciler::{Handle, Input, compiler::Compiled, sleep_until},
     replicas::peers::ReplicaAddresses,
+    tasks::SpawnBoxed,
 };
 
 /// Format version of the state file.
@@ -196,11 +197,11 @@ impl Source {
             (self.status_senders.leader_status.clone(), self.status_senders.leader_status.subscribe());
         let election =
             LeaderElector::new(client.clone(), &self.api_server.namespace, leader::CONTROL_LEASE, &self.name);
-        tasks.spawn(election.run(leader_status, drain.clone()));
+        tasks.spawn_boxed(election.run(leader_status, drain.clone()));
         let (status_sender, status_updates) = watch::channel(StatusUpdates::default());
         let event_sender = events::start(&client, &self.name, tasks, drain);
         self.start_ambient_tasks(&client, event_sender.clone(), tasks, drain);
-        tasks.spawn(status::run(
+        tasks.spawn_boxed(status::run(
             client.clone(),
             status_updates,
             leader_status_receiver.clone(),
@@ -208,7 +209,7 @@ impl Source {
             drain.clone(),
         ));
         let gateway_updates = self.gateway_updates.subscribe();
-        tasks.spawn(gateway_api::run_by_name(
+        tasks.spawn_boxed(gateway_api::run_by_name(
             client.clone(),
             injector,
             self.api_server.gateway_namespaces.clone(),
@@ -219,27 +220,33 @@ impl Source {
         if let Some(coredns) = self.api_server.coredns.clone() {
             let cluster = self.cluster.clone();
             let reconciler = self.reconciler.clone();
-            tasks.spawn(dns_block::report(client.clone(), coredns.clone(), cluster, reconciler, drain.clone()));
+            tasks.spawn_boxed(dns_block::report(client.clone(), coredns.clone(), cluster, reconciler, drain.clone()));
             let namespace = self.api_server.namespace.clone();
             let leader_status = leader_status_receiver.clone();
-            tasks.spawn(kubernetes::coredns::run(client.clone(), coredns, namespace, leader_status, drain.clone()));
+            tasks.spawn_boxed(kubernetes::coredns::run(
+                client.clone(),
+                coredns,
+                namespace,
+                leader_status,
+                drain.clone(),
+            ));
         }
         let ingress_updates = self.ingress_updates.subscribe();
-        tasks.spawn(ingress_status::run(
+        tasks.spawn_boxed(ingress_status::run(
             client.clone(),
             ingress_updates,
             leader_status_receiver.clone(),
             drain.clone(),
         ));
         let (import_sender, imports) = watch::channel(None);
-        tasks.spawn(super::imports::follow(self.compiled.clone(), import_sender));
+        tasks.spawn_boxed(super::imports::follow(self.compiled.clone(), import_sender));
         let settings = service_imports::Settings {
             local_cluster: self.cluster.clone(),
             system_namespace: self.api_server.namespace.clone(),
             cluster_proxy: self.api_server.cluster_proxy,
         };
-        tasks.spawn(service_imports::run(client, settings, imports, leader_status_receiver, drain.clone()));
-        tasks.spawn(self.run(object_events, status_sender, drain.clone()));
+        tasks.spawn_boxed(service_imports::run(client, settings, imports, leader_status_receiver, drain.clone()));
+        tasks.spawn_boxed(self.run(object_events, status_sender, drain.clone()));
         Ok(())
     }
 
@@ -252,9 +259,9 @@ impl Source {
     ) {
         let topology = self.ambient.topology.subscribe();
         let leader = self.status_senders.leader_status.subscribe();
-        tasks.spawn(enrolment_events::run(topology.clone(), leader.clone(), queue, drain.clone()));
+        tasks.spawn_boxed(enrolment_events::run(topology.clone(), leader.clone(), queue, drain.clone()));
         let namespace = self.api_server.namespace.clone();
-        tasks.spawn(retiring_pods::run(client.clone(), namespace, topology, leader, drain.clone()));
+        tasks.spawn_boxed(retiring_pods::run(client.clone(), namespace, topology, leader, drain.clone()));
     }
 
     async fn run(

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use isthmus_wire::federation::SignedStatement;
 use prost::Message;
 use tokio::{sync::mpsc, time::Instant};
@@ -32,22 +33,28 @@ use crate::{
 const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(1100);
 
 pub(super) fn spawn(member: &Arc<Member>, events: mpsc::UnboundedReceiver<StateEvent>) {
-    tokio::spawn(handle_state_events(Arc::clone(member), events));
-    tokio::spawn(propose_batches(Arc::clone(member)));
-    tokio::spawn(compact_log(Arc::clone(member)));
-    tokio::spawn(dial_members(Arc::clone(member)));
-    tokio::spawn(repair_with_peers(Arc::clone(member)));
-    tokio::spawn(settle_changes_ahead(Arc::clone(member)));
-    tokio::spawn(reconcile_membership(Arc::clone(member)));
-    tokio::spawn(send_status(Arc::clone(member)));
-    tokio::spawn(send_reachability(Arc::clone(member)));
-    tokio::spawn(propose_local_ejections(Arc::clone(member)));
-    tokio::spawn(advance_takeover(Arc::clone(member)));
-    tokio::spawn(watch_standing(Arc::clone(member)));
-    tokio::spawn(eject_leaving_members(Arc::clone(member)));
-    tokio::spawn(share_log_state(Arc::clone(member)));
-    tokio::spawn(share_summaries(Arc::clone(member)));
-    tokio::spawn(refresh_details(Arc::clone(member)));
+    // Tokio's code for a task is compiled once for each type of future, so all of these get one type.
+    let tasks = [
+        handle_state_events(Arc::clone(member), events).boxed(),
+        propose_batches(Arc::clone(member)).boxed(),
+        compact_log(Arc::clone(member)).boxed(),
+        dial_members(Arc::clone(member)).boxed(),
+        repair_with_peers(Arc::clone(member)).boxed(),
+        settle_changes_ahead(Arc::clone(member)).boxed(),
+        reconcile_membership(Arc::clone(member)).boxed(),
+        send_status(Arc::clone(member)).boxed(),
+        send_reachability(Arc::clone(member)).boxed(),
+        propose_local_ejections(Arc::clone(member)).boxed(),
+        advance_takeover(Arc::clone(member)).boxed(),
+        watch_standing(Arc::clone(member)).boxed(),
+        eject_leaving_members(Arc::clone(member)).boxed(),
+        share_log_state(Arc::clone(member)).boxed(),
+        share_summaries(Arc::clone(member)).boxed(),
+        refresh_details(Arc::clone(member)).boxed(),
+    ];
+    for task in tasks {
+        tokio::spawn(task);
+    }
 }
 
 async fn handle_state_events(member: Arc<Member>, mut events: mpsc::UnboundedReceiver<StateEvent>) {
