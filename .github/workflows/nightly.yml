@@ -115,4 +115,4 @@ jobs:
   client:
     uses: ./.github/workflows/client.yml
     with:
-      profile: quick
+      profile: dev

@@ -18,7 +18,7 @@ jobs:
       matrix:
         include:
           - name: Format and lints
-            sections: format clippy default-run rings python shell workflows links site monitoring dashboard rustdoc dependencies
+            sections: format clippy default-run features rings long-runner python shell workflows links site monitoring dashboard rustdoc dependencies
           # This section runs ./test.sh --all.
           - name: Tests
             sections: tests
@@ -49,4 +49,4 @@ jobs:
   client:
     uses: ./.github/workflows/client.yml
     with:
-      profile: quick
+      profile: dev
