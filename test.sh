@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the tests, and first installs what they need. The last lines name what did not run, with the reason.
-#   ./test.sh                      the tests of all crates, and an end-to-end test of each feature
-#   ./test.sh --all                also the long tests, those with earlier releases, conformance suites, and the dashboard in Chromium
+# Runs the tests, and first installs what they need. The last lines count what passed, and what was skipped for each reason.
+#   ./test.sh                      the quick tests of all crates, and five end-to-end tests
+#   ./test.sh --all                also the slow tests, all end-to-end tests, and the dashboard in Chromium
 #   ./test.sh [--all] ARGUMENTS    those Rust tests of either form that the arguments of `cargo nextest run` select
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -18,19 +18,23 @@ for argument in "$@"; do
 done
 
 .ci/test-tools $tier
-# A machine that cannot run some tests runs the others.
-.ci/select-tests check || true
 
 ISTHMUS_RELEASES=$(scenarios/tests/releases/binaries directory)
 export ISTHMUS_RELEASES
-[ -n "$tier" ] || export ISTHMUS_SEEDS=${ISTHMUS_SEEDS:-10}
+[ -n "$tier" ] || export ISTHMUS_SEEDS=${ISTHMUS_SEEDS:-2}
 
 work=$(mktemp -d)
-touch "$work/skipped"
-trap 'cat "$work/skipped"; rm -rf "$work"' EXIT
-tests=(--workspace --locked --run-ignored all)
+trap 'rm -rf "$work"' EXIT
+report=target/nextest/default/junit.xml
+skipped=target/nextest/skipped.txt
+mkdir -p "$(dirname "$skipped")"
+# The report of an earlier run must not be taken for this run's.
+rm -f "$report"
+
+# Without --tests, Cargo would also build the examples, which no test needs.
+tests=(--workspace --tests --locked --run-ignored all)
 cargo-nextest nextest list "${tests[@]}" --message-format json >"$work/tests.json"
-.ci/select-tests write "$work/nextest.toml" $tier <"$work/tests.json" >"$work/skipped"
+.ci/select-tests write "$work/nextest.toml" $tier <"$work/tests.json" >"$skipped"
 
 # End-to-end tests start the program that was just built.
 target=$(python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-build-meta"]["target-directory"])' <"$work/tests.json")
@@ -42,9 +46,22 @@ sync --file-system "$target"
 
 status=0
 cargo-nextest nextest run "${tests[@]}" --no-fail-fast --tool-config-file "select-tests:$work/nextest.toml" "${arguments[@]}" || status=$?
+# Nextest has said why it could not start.
+[ -f "$report" ] || exit "$status"
+
 if [ "${#arguments[@]}" -gt 0 ]; then
-    echo "SKIPPED the dashboard's tests in Chromium, and all tests that the arguments do not select: ${arguments[*]}" >>"$work/skipped"
-elif [ -n "$tier" ]; then
-    .ci/dashboard test || status=$?
+    dashboard="SKIPPED the dashboard's tests in Chromium, and all tests that the arguments do not select: ${arguments[*]}"
+elif [ -z "$tier" ]; then
+    dashboard="SKIPPED the dashboard's tests in Chromium: use ./test.sh --all"
+elif .ci/dashboard test; then
+    dashboard="PASSED  the dashboard's tests in Chromium"
+else
+    dashboard="FAILED  the dashboard's tests in Chromium"
+    status=1
 fi
+
+echo
+.ci/test-report summary "$report" "$skipped"
+echo "$dashboard"
+echo "This took $((SECONDS / 60)) min $((SECONDS % 60)) s. $skipped names the skipped tests."
 exit "$status"

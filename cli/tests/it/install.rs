@@ -57,7 +57,7 @@ impl Drop for UninstallOnDrop {
 }
 
 #[test]
-#[ignore = "needs a cluster without a mesh; set ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 fn mesh_is_installed_upgraded_and_uninstalled_without_leftovers() {
     assert_eq!(remaining_objects(), "", "the cluster is not empty");
     let planned = run_steps("install --cluster us-test --dry-run");
@@ -89,7 +89,7 @@ fn mesh_is_installed_upgraded_and_uninstalled_without_leftovers() {
 }
 
 #[test]
-#[ignore = "needs a cluster; set ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 fn check_has_a_remedy_for_every_error() {
     let output = isthmus("check -o json");
     let findings: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();

@@ -20,7 +20,7 @@ use setup::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG, ISTHMUS_BREAK, ISTHMUS_HEAL"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn objects_and_pods_are_published_and_an_api_server_outage_changes_nothing() {
     let _namespace = TestNamespace::create();
     let (cluster, config) = setup();
@@ -78,7 +78,7 @@ async fn objects_and_pods_are_published_and_an_api_server_outage_changes_nothing
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn deleting_a_crd_removes_its_objects_and_a_new_crd_is_detected() {
     let _namespace = TestNamespace::create();
     let (cluster, config) = setup();
@@ -98,7 +98,7 @@ async fn deleting_a_crd_removes_its_objects_and_a_new_crd_is_detected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG, ISTHMUS_BREAK, ISTHMUS_HEAL"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn changes_during_a_disconnect_are_found_even_without_watch_history() {
     let _namespace = TestNamespace::create();
     let (cluster, config) = setup();
@@ -146,7 +146,7 @@ fn condition(kind: &str) -> String {
 const ACCEPTED: &str = ".status.conditions[?(@.type==\"Accepted\")]";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn the_leader_writes_the_status_of_an_object_once() {
     let _namespace = TestNamespace::create();
     let (cluster, config) = setup();
@@ -190,7 +190,7 @@ fn route_field(path: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn a_route_reports_missing_references_and_keeps_conditions_of_others() {
     let _namespace = TestNamespace::create();
     let (cluster, config) = setup();
@@ -234,7 +234,7 @@ fn endpoint_slice(ip: &str, ready: bool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn a_mesh_pod_in_an_endpoint_slice_serves_a_service_without_a_selector() {
     let _namespace = TestNamespace::create();
     let (cluster, config) = setup();

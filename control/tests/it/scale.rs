@@ -306,7 +306,7 @@ fn a_join_compiles_no_import_of_another_cluster() {
 }
 
 #[test]
-#[ignore = "a benchmark, which prints times and asserts none"]
+#[ignore = "a benchmark; see docs/development/benchmarks.md"]
 fn the_time_for_the_change_of_a_pod() {
     let shapes = [[1, 10, 1], [1, 50, 1], [100, 50, 1], [100, 50, 100]];
     let mut meshes = shapes.map(|[sets, pods, namespaces]| Mesh::new(Shape { sets, pods, namespaces }));

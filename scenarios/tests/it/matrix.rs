@@ -38,7 +38,7 @@ async fn fast_rows_on_the_emulated_network_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes many minutes and needs an idle machine; benches/failover/measure runs it"]
+#[ignore = "a benchmark; see docs/development/benchmarks.md"]
 async fn every_row_holds() {
     scenario::run(scenarios().into_iter()).await;
 }

@@ -51,7 +51,7 @@ fn assert_same_objects(texts: &[&str]) {
 }
 
 #[test]
-#[ignore = "needs Helm; the variable HELM has its path"]
+#[ignore = "needs Helm in the variable HELM; use .ci/run chart"]
 fn settings_render_as_the_helm_chart_does() {
     for case in cases() {
         assert_same_objects(&[&settings::to_values(&case).to_string()]);
@@ -59,7 +59,7 @@ fn settings_render_as_the_helm_chart_does() {
 }
 
 #[test]
-#[ignore = "needs Helm; the variable HELM has its path"]
+#[ignore = "needs Helm in the variable HELM; use .ci/run chart"]
 fn files_are_merged_as_helm_does() {
     assert_same_objects(&[
         "gateway: {transit: yes, replicas: 010, podLabels: {a: '1', b: 'no'}, tolerations: [{key: a}]}",
@@ -72,7 +72,7 @@ fn files_are_merged_as_helm_does() {
 }
 
 #[test]
-#[ignore = "needs Helm; the variable HELM has its path"]
+#[ignore = "needs Helm in the variable HELM; use .ci/run chart"]
 fn values_that_helm_refuses_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     for (text, name) in [

@@ -97,7 +97,7 @@ fn resident_kib() -> u64 {
 }
 
 #[test]
-#[ignore = "a benchmark"]
+#[ignore = "a benchmark; see docs/development/benchmarks.md"]
 fn one_of_100_clusters_with_300_services() {
     let mut mesh = Mesh::new();
     let mut kept = vec![];

@@ -33,7 +33,7 @@ async fn wait_until_leader(replica: &mut Replica) {
 }
 
 #[tokio::test]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn another_replica_takes_over_when_the_leader_ends() {
     let kubeconfig = std::env::var_os("ISTHMUS_KUBECONFIG").expect("ISTHMUS_KUBECONFIG names a cluster for tests");
     let client =

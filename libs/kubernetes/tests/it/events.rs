@@ -57,7 +57,7 @@ async fn create_namespace(client: &Client) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn repeated_events_have_a_count_and_events_about_pods_have_their_uid() {
     let kubeconfig = std::env::var_os("ISTHMUS_KUBECONFIG").expect("ISTHMUS_KUBECONFIG names a cluster for tests");
     let client =

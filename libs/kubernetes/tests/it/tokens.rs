@@ -52,7 +52,7 @@ impl Drop for NamespaceGuard {
 }
 
 #[tokio::test]
-#[ignore = "needs a real API server: ISTHMUS_KUBECONFIG"]
+#[ignore = "needs a Kubernetes cluster; use .ci/long"]
 async fn valid_tokens_are_identified_and_invalid_ones_rejected_with_the_reason() {
     kubectl("delete namespace isthmus-test-tokens --ignore-not-found --wait", "");
     kubectl("apply -f -", OBJECTS);
