@@ -42,7 +42,7 @@ use crate::{
     steps::Step,
 };
 
-/// The number of seeds in a default run. The nightly workflow tries more.
+/// The number of seeds in a default run. `.ci/long administration-seeds` tries more.
 const SEEDS: u64 = 2;
 const STEPS: usize = 30;
 
