@@ -10,6 +10,7 @@
 //! | [`live_view`] | renders its status, once or continuously |
 //! | [`hints`] | commands to try next |
 //! | [`commands`] | `status`, `down`, and the processes of a cluster |
+//! | [`killed`] | the headline of `status` until the mesh notices a killed cluster |
 //! | [`fault`] | faults of the demo's services and of users' programs |
 //! | [`link`] | the emulated network |
 
@@ -19,6 +20,7 @@ mod earlier;
 pub mod fault;
 mod file;
 mod hints;
+mod killed;
 pub mod link;
 mod live_view;
 pub mod logs;

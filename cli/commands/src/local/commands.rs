@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::{
     dashboard::{headline, public_names},
-    local::live_view,
+    local::{killed, live_view},
 };
 
 /// How long `isthmus down` waits for a mesh that no longer answers. Its programs may take longer to stop.
@@ -52,7 +52,11 @@ pub async fn stop_mesh(state: &StateDir) -> Result<String> {
 /// Runs `isthmus status`.
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
-    let mesh = headline::find(&MeshTarget::Local(state.clone())).await;
+    let status = serde_json::from_value::<Status>(response.clone())?;
+    let mut mesh = headline::find(&MeshTarget::Local(state.clone())).await;
+    if let Some(mesh) = &mut mesh {
+        killed::correct_headline(mesh, &status.clusters);
+    }
     let situation = mesh.as_ref().map(|mesh| &mesh.summary);
     if !output.is_table() {
         if let Some(fields) = response.as_object_mut() {
@@ -64,7 +68,6 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
         stdout::write_line(output.document(&response)?);
         return Ok(());
     }
-    let status = serde_json::from_value::<Status>(response)?;
     let processes = status.clusters.iter().flat_map(|cluster| &cluster.processes);
     let rows = Value::Array(processes.map(serde_json::to_value).collect::<Result<_, _>>()?);
     let columns: [table::Column; 8] = [

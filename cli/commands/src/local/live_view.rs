@@ -172,12 +172,12 @@ fn restart_line(process: &ProcessStatus) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use isthmus_localmesh::wan::settings::LinkSettings;
 
     use super::*;
 
-    fn status() -> Status {
+    pub fn status() -> Status {
         let process = |name: &str, role, state, ready| ProcessStatus {
             cluster: "us-east".parse().unwrap(),
             name: name.into(),
