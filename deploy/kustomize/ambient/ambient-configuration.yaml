@@ -66,4 +66,4 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/configuration: "1dfc94455e73bb80"
+        isthmus.dev/configuration: "12a4cc314a263ace"

@@ -626,7 +626,7 @@ spec:
         # These pods get no sidecar, neither of Isthmus nor of Istio.
         sidecar.istio.io/inject: "false"
       annotations:
-        isthmus.dev/configuration: "91d91786bc6cc6b7"
+        isthmus.dev/configuration: "054c8001ed0734dc"
         prometheus.io/scrape: "true"
         prometheus.io/port: "15020"
         prometheus.io/path: /metrics

@@ -46,4 +46,4 @@ spec:
   template:
     metadata:
       annotations:
-        isthmus.dev/configuration: "4a7adf73afd588ab"
+        isthmus.dev/configuration: "55119f02c9f86e61"
