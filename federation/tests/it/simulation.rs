@@ -51,8 +51,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::simulation::scenario::{Outcome, Scenario, run};
 
-/// The number of seeds in a default run. Each takes a second or two, and the nightly workflow tries more.
-const SEEDS: u64 = 100;
+/// The number of seeds in a default run. Each takes a second or two, and `.ci/long federation-seeds` tries 1,000.
+const SEEDS: u64 = 30;
 /// The number of trace lines that are printed for a violation.
 const PRINTED_LINES: usize = 60;
 
