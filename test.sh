@@ -3,19 +3,33 @@
 #   ./test.sh                      the quick tests of all crates, and five end-to-end tests
 #   ./test.sh --all                also the slow tests, all end-to-end tests, and the dashboard in Chromium
 #   ./test.sh [--all] ARGUMENTS    those Rust tests of either form that the arguments of `cargo nextest run` select
+[ -n "${BASH_VERSION:-}" ] || exec bash "$0" "$@"
 set -euo pipefail
-cd "$(dirname "$0")"
+cd "$(dirname "$(realpath "$0")")"
 . .ci/tools.sh
 
 tier=
+packages=()
 arguments=()
-for argument in "$@"; do
-    case $argument in
+while [ $# -gt 0 ]; do
+    case $1 in
     --all) tier=--all ;;
     -h | --help) exec sed -n '2,5s/^# //p' test.sh ;;
-    *) arguments+=("$argument") ;;
+    # Beside --workspace, Cargo would ignore this option.
+    -p | --package)
+        packages+=("--package=${2:?$1 needs the name of a crate}")
+        shift
+        ;;
+    --package=*) packages+=("$1") ;;
+    -p?*) packages+=("--package=${1#-p}") ;;
+    *) arguments+=("$1") ;;
     esac
+    shift
 done
+if [ -n "${ISTHMUS_BIN:-}" ] && ! [[ -f $ISTHMUS_BIN && -x $ISTHMUS_BIN ]]; then
+    echo "ISTHMUS_BIN names $ISTHMUS_BIN, which is not a program. Name an \`isthmus\`, or unset the variable." >&2
+    exit 2
+fi
 
 .ci/test-tools $tier
 
@@ -25,6 +39,8 @@ export ISTHMUS_RELEASES
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# A summary would count the tests that the signal has ended as failures, and would leave out those that never began.
+trap 'echo "The tests were interrupted." >&2; exit 130' INT
 report=target/nextest/default/junit.xml
 skipped=target/nextest/skipped.txt
 mkdir -p "$(dirname "$skipped")"
@@ -34,7 +50,7 @@ rm -f "$report"
 # Without --tests, Cargo would also build the examples, which no test needs.
 tests=(--workspace --tests --locked --run-ignored all)
 cargo-nextest nextest list "${tests[@]}" --message-format json >"$work/tests.json"
-.ci/select-tests write "$work/nextest.toml" $tier <"$work/tests.json" >"$skipped"
+.ci/select-tests write "$work/nextest.toml" $tier "${packages[@]}" <"$work/tests.json" >"$skipped"
 
 # End-to-end tests start the program that was just built.
 target=$(python3 -c 'import json, sys; print(json.load(sys.stdin)["rust-build-meta"]["target-directory"])' <"$work/tests.json")
@@ -45,12 +61,13 @@ unset {http,https,all,no}_proxy {HTTP,HTTPS,ALL,NO}_PROXY
 sync --file-system "$target"
 
 status=0
-cargo-nextest nextest run "${tests[@]}" --no-fail-fast --tool-config-file "select-tests:$work/nextest.toml" "${arguments[@]}" || status=$?
+cargo-nextest nextest run "${tests[@]}" --tool-config-file "select-tests:$work/nextest.toml" "${arguments[@]}" || status=$?
 # Nextest has said why it could not start.
 [ -f "$report" ] || exit "$status"
 
-if [ "${#arguments[@]}" -gt 0 ]; then
-    dashboard="SKIPPED the dashboard's tests in Chromium, and all tests that the arguments do not select: ${arguments[*]}"
+selection=("${packages[@]}" "${arguments[@]}")
+if [ "${#selection[@]}" -gt 0 ]; then
+    dashboard="SKIPPED the dashboard's tests in Chromium, and all tests that the arguments do not select: ${selection[*]}"
 elif [ -z "$tier" ]; then
     dashboard="SKIPPED the dashboard's tests in Chromium: use ./test.sh --all"
 elif .ci/dashboard test; then
@@ -61,7 +78,7 @@ else
 fi
 
 echo
-.ci/test-report summary "$report" "$skipped"
+.ci/test-report summary "$report" "$skipped" || status=$?
 echo "$dashboard"
 echo "This took $((SECONDS / 60)) min $((SECONDS % 60)) s. $skipped names the skipped tests."
 exit "$status"

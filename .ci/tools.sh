@@ -2,6 +2,9 @@
 # Scripts source this file in the root of the repository. It installs prebuilt tools from PyPI into target/tools, which it puts
 # into PATH, and packages from Debian. It also builds the programs that the long suites test.
 
+# With this variable, `cd` prints the directory, or even chooses another one.
+unset CDPATH
+
 tools_dir=$PWD/target/tools
 # Some commands are in directories that only root has in PATH.
 PATH=$tools_dir/bin:$PATH:/usr/sbin:/sbin
