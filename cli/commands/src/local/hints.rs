@@ -53,8 +53,8 @@ pub fn hints(plan: &Plan, state: &StateDir) -> String {
          {page}\
          try next:\n\
          {}\
-         \x20 curl -x http://{client}:{proxy} http://reviews.{domain}:9080/reviews/0\n\
-         \x20 curl -x http://{client}:{proxy} http://productpage.bookinfo.svc.cluster.local:9080/productpage\n\
+         \x20 curl -x http://{client}:{proxy} http://reviews.{domain}:9080/reviews/0 --noproxy ''\n\
+         \x20 curl -x http://{client}:{proxy} http://productpage.bookinfo.svc.cluster.local:9080/productpage --noproxy ''\n\
          \x20 dig @{control} -p {dns_port} {service}.{domain}\n\
          {}\
          \x20 isthmus edges --once; isthmus trace curl@{name} {service}.bookinfo\n\
