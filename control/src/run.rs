@@ -58,7 +58,7 @@ pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>
 /// # Errors
 /// As [`run`].
 pub fn run_with(config: Config, options: Options, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    // Behind a pointer, its code is compiled with this crate and not with the command line.
     Box::pin(run_until_drained(config, options, drain))
 }
 

@@ -41,7 +41,7 @@ const REPORT_GRACE: Duration = Duration::from_millis(200);
 /// # Errors
 /// Fails if a port is taken, enrolment fails, the files of its state are damaged, or Raft stops.
 pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    // Behind a pointer, its code is compiled with this crate and not with the command line.
     Box::pin(run_until_drained(config, drain))
 }
 
