@@ -52,9 +52,12 @@ pub async fn stop_mesh(state: &StateDir) -> Result<String> {
 /// Runs `isthmus status`.
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
-    let status = serde_json::from_value::<Status>(response.clone())?;
+    // Only the table needs this type. JSON is passed on even if the mesh runs a release whose status does not fit it.
+    let status = serde_json::from_value::<Status>(response.clone());
     let mut mesh = headline::find(&MeshTarget::Local(state.clone())).await;
-    if let Some(mesh) = &mut mesh {
+    if let Some(mesh) = &mut mesh
+        && let Ok(status) = &status
+    {
         killed::correct_headline(mesh, &status.clusters);
     }
     let situation = mesh.as_ref().map(|mesh| &mesh.summary);
@@ -68,6 +71,7 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
         stdout::write_line(output.document(&response)?);
         return Ok(());
     }
+    let status = status?;
     let processes = status.clusters.iter().flat_map(|cluster| &cluster.processes);
     let rows = Value::Array(processes.map(serde_json::to_value).collect::<Result<_, _>>()?);
     let columns: [table::Column; 8] = [
