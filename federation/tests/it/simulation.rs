@@ -1,4 +1,4 @@
-//! Deterministic simulation of the federation in virtual time, over hundreds of seeds.
+//! Deterministic simulation of the federation in virtual time, over many seeds.
 //!
 //! Each run starts a mesh of 3 to 5 clusters with the real bootstrap and join. For some seconds of virtual time the
 //! clusters publish and watch statements while faults are injected. Links are cut in one or both directions. Messages
