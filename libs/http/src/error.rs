@@ -2,6 +2,8 @@
 
 use h2::Reason;
 
+use crate::reason::describe_http2;
+
 /// Whether the next hop may have acted on a request that got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
@@ -80,6 +82,6 @@ impl From<h2::Error> for BodyError {
         // The reason for the end of a connection, often `NO_ERROR`, says nothing about a stream that it cuts off.
         let reason = error.reason().filter(|_| error.is_reset());
         let client_left = error.is_reset() && !error.is_remote() && !error.is_library();
-        Self { detail: error.to_string(), reason, client_left }
+        Self { detail: describe_http2(&error), reason, client_left }
     }
 }

@@ -5,10 +5,11 @@
 //! the proxy before it need not keep the body any longer.
 
 use std::{
-    cell::{Cell, RefCell},
+    any::Any,
+    cell::{Cell, OnceCell, RefCell},
     collections::VecDeque,
     pin::Pin,
-    rc::Rc,
+    rc::{Rc, Weak},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -33,12 +34,23 @@ const HALF_CLOSE_DELAY: Duration = Duration::from_millis(100);
 /// The header that makes an interim response a receipt.
 const RECEIPT: &str = "x-isthmus-receipt";
 
+/// The connection on which a client sends its requests.
+#[derive(Default)]
+pub(crate) struct ClientConnection {
+    /// What the program keeps for as long as the connection lasts.
+    state: OnceCell<Box<dyn Any>>,
+}
+
 /// The other signals of one request.
 #[derive(Clone, Default)]
 pub struct Exchange(Rc<State>);
 
 #[derive(Default)]
 struct State {
+    /// `None` for a request that the program has made itself.
+    connection: Option<Rc<ClientConnection>>,
+    /// True if that connection carries the requests of one client only.
+    is_exclusive: Cell<bool>,
     interim: RefCell<VecDeque<Interim>>,
     is_half_closed: Cell<bool>,
     /// When the client was first seen to wait after its complete request.
@@ -54,6 +66,48 @@ struct State {
 }
 
 impl Exchange {
+    /// Returns the exchange of a request that came over HTTP/1.
+    pub(crate) fn on_http1(connection: &Rc<ClientConnection>) -> Self {
+        let exchange = Self::on_http2(connection);
+        exchange.0.is_exclusive.set(true);
+        exchange
+    }
+
+    /// Returns the exchange of a request that came over HTTP/2, which promises nothing about the other requests of its
+    /// connection.
+    pub(crate) fn on_http2(connection: &Rc<ClientConnection>) -> Self {
+        Self(Rc::new(State { connection: Some(Rc::clone(connection)), ..State::default() }))
+    }
+
+    /// Tells that the request came from a proxy, which sends the requests of other clients on the same connection.
+    pub fn mark_connection_shared(&self) {
+        self.0.is_exclusive.set(false);
+    }
+
+    /// Returns true if other clients may use the connection on which the request came, or if it came on none.
+    #[must_use]
+    pub fn is_connection_shared(&self) -> bool {
+        !self.0.is_exclusive.get()
+    }
+
+    /// Returns the client's connection, unless it is shared.
+    pub(crate) fn own_connection(&self) -> Option<Weak<ClientConnection>> {
+        self.0.connection.as_ref().filter(|_| self.0.is_exclusive.get()).map(Rc::downgrade)
+    }
+
+    /// Returns what [`Self::connection_state_or_default`] has made for this or an earlier request of the connection.
+    #[must_use]
+    pub fn connection_state<T: 'static>(&self) -> Option<&T> {
+        self.0.connection.as_ref()?.state.get()?.downcast_ref()
+    }
+
+    /// Returns a value that lasts as long as the client's connection. A connection has one such value, so the program must
+    /// always ask for the same type. `None`: the request came on no connection.
+    #[must_use]
+    pub fn connection_state_or_default<T: Default + 'static>(&self) -> Option<&T> {
+        self.0.connection.as_ref()?.state.get_or_init(|| Box::<T>::default()).downcast_ref()
+    }
+
     /// Passes an interim response of the next hop to the client, unless it is a receipt.
     pub(crate) fn receive_interim(&self, interim: Interim) {
         if !interim.headers.contains(RECEIPT) {

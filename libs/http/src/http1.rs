@@ -6,8 +6,10 @@ mod decode;
 mod encode;
 mod fields;
 mod head;
+mod pool;
 mod section;
 mod server;
+mod stray;
 
-pub use client::{Connection, Pool};
+pub use pool::{Connection, Pool};
 pub(crate) use server::serve;

@@ -21,6 +21,7 @@
 //! | `http1` | HTTP/1.1 (RFC 9112) |
 //! | `http2` | HTTP/2 (RFC 9113), by the crate `h2` |
 //! | `transport`, `rewind` | what carries a connection |
+//! | `error`, `reason` | what has failed, and its text for a client |
 //! | `batching`, `read_ahead` | the sizes in which bytes move; large reads for readers of small pieces |
 //! | `memory`, `task` | the memory and the time that the connections of one pod may take, in a proxy that serves many pods |
 
@@ -35,6 +36,7 @@ pub mod limits;
 pub mod memory;
 mod message;
 mod read_ahead;
+mod reason;
 mod rewind;
 mod server;
 mod service;
@@ -48,6 +50,7 @@ pub use headers::Headers;
 pub use http::{Method, StatusCode};
 pub use message::{Request, RequestHead, Response, Target, Version};
 pub use read_ahead::ReadAhead;
+pub use reason::describe;
 pub use rewind::Rewind;
 pub use server::serve;
 pub use service::{Http2Options, Refusal, Service, Settings};

@@ -19,17 +19,20 @@ pub async fn serve<S>(
 {
     let mut transport = Rewind::new(transport);
     let mut shutdown = pin!(shutdown);
-    let reading = async {
-        while HTTP2_PREFACE.starts_with(transport.buffer()) && transport.buffer().len() < HTTP2_PREFACE.len() {
-            if transport.fill().await? == 0 {
-                break;
+    // Such a client speaks HTTP/1.1, and its first request may cross a close like any later one.
+    if !service.closes_idle_in_order() {
+        let reading = async {
+            while HTTP2_PREFACE.starts_with(transport.buffer()) && transport.buffer().len() < HTTP2_PREFACE.len() {
+                if transport.fill().await? == 0 {
+                    break;
+                }
             }
+            std::io::Result::Ok(())
+        };
+        tokio::select! {
+            read = tokio::time::timeout(settings.idle_timeout, reading) => if !matches!(read, Ok(Ok(()))) { return },
+            () = &mut shutdown => return,
         }
-        std::io::Result::Ok(())
-    };
-    tokio::select! {
-        read = tokio::time::timeout(settings.idle_timeout, reading) => if !matches!(read, Ok(Ok(()))) { return },
-        () = &mut shutdown => return,
     }
     if transport.buffer().starts_with(HTTP2_PREFACE) {
         http2::serve(transport, service, settings, shutdown).await;

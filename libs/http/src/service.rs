@@ -20,6 +20,13 @@ pub trait Service {
         Duration::ZERO
     }
 
+    /// Returns true if the client speaks HTTP/1.1 over TLS, and takes an orderly close as the promise that no further request
+    /// has been read. The server then ends an idle connection in that way, so a request that crosses the close can be sent
+    /// again.
+    fn closes_idle_in_order(&self) -> bool {
+        false
+    }
+
     /// Returns the limits for the heads of its requests.
     fn head_limits(&self) -> HeadLimits {
         HeadLimits::DEFAULT

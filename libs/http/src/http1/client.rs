@@ -1,11 +1,11 @@
-//! Sends requests to an HTTP/1.1 server, and keeps connections for the next ones.
+//! Sends a request to an HTTP/1.1 server, and reads its response.
 
 use std::{
     cell::{Cell, RefCell},
     io,
-    rc::{Rc, Weak},
-    task::{Context, Poll, Waker, ready},
-    time::{Duration, Instant},
+    rc::Rc,
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use http::{Method, StatusCode};
@@ -14,134 +14,23 @@ use super::{
     connection::Buffered,
     encode::{BodyWriter, Framing, WriteError, write_request},
     head::{ReceivedResponse, read_response},
+    pool::{Connection, NextHop},
     section::EndFinder,
+    stray::{self, Start},
 };
 use crate::{
-    Body, Delivery, Exchange, RequestHead, Response, SendError, Transport,
+    Body, Delivery, Exchange, RequestHead, Response, SendError,
     body::{Length, Polled, Stream},
+    describe,
     exchange::Interim,
 };
 
-/// The idle connections to one destination.
-pub struct Pool<P>(Rc<Idle<P>>);
-
-struct Idle<P> {
-    connections: RefCell<Vec<Connection<P>>>,
-    /// The shortest time after which the server was found to have closed an idle connection.
-    closes_after: Cell<Duration>,
-    /// True if a relay carries the connections to the server. Then a reset says nothing about what the server has read.
-    is_relayed: bool,
-}
-
-impl<P> Default for Pool<P> {
-    fn default() -> Self {
-        Self::new(false)
-    }
-}
-
-impl<P> Pool<P> {
-    /// Returns a pool for connections through a relay, such as a gateway.
-    #[must_use]
-    pub fn relayed() -> Self {
-        Self::new(true)
-    }
-
-    fn new(is_relayed: bool) -> Self {
-        let (connections, closes_after) = (RefCell::default(), Cell::new(Duration::MAX));
-        Self(Rc::new(Idle { connections, closes_after, is_relayed }))
-    }
-}
-
-impl<P: 'static> Pool<P> {
-    /// Returns a new connection that comes into this pool when it is idle.
-    pub fn connection(&self, transport: Box<dyn Transport>, peer: P) -> Connection<P> {
-        let buffered = Rc::new(RefCell::new(Buffered::new(transport)));
-        let (pool, is_relayed) = (Rc::downgrade(&self.0), self.0.is_relayed);
-        Connection { buffered, peer, pool, is_relayed, idle_since: None }
-    }
-
-    /// Adds a new connection, which is idle.
-    pub fn add(&self, transport: Box<dyn Transport>, peer: P) {
-        let connection = self.connection(transport, peer);
-        self.0.connections.borrow_mut().push(connection);
-    }
-
-    /// Takes the connection that was used last, if it was within `max_idle`.
-    ///
-    /// A request that cannot be repeated must not meet the server's close of an idle connection. So it gets a connection only
-    /// if that is idle for less than half the time after which the server closes them, and the system does not know of its
-    /// end yet.
-    #[must_use]
-    pub fn take(&self, max_idle: Duration, is_repeatable: bool) -> Option<Connection<P>> {
-        let max_idle = if is_repeatable { max_idle } else { max_idle.min(self.0.closes_after.get() / 2) };
-        loop {
-            let connection = self.0.connections.borrow_mut().pop()?;
-            if !connection.is_usable(is_repeatable) {
-                connection.note_close();
-            } else if connection.idle_time() < max_idle {
-                return Some(connection);
-            }
-        }
-    }
-
-    /// Drops the connections that are closed or were not used within `max_idle`.
-    pub fn remove_unusable(&self, max_idle: Duration) {
-        let is_kept = |connection: &Connection<P>| connection.idle_time() < max_idle && connection.is_usable(true);
-        self.0.connections.borrow_mut().retain(is_kept);
-    }
-
-    /// Returns true if no connection is idle.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.connections.borrow().is_empty()
-    }
-}
-
-/// A connection to a server. It carries one request at a time, and returns to its pool with the end of the response.
-pub struct Connection<P> {
-    buffered: Rc<RefCell<Buffered>>,
-    /// Who answers.
-    pub peer: P,
-    pool: Weak<Idle<P>>,
-    is_relayed: bool,
-    /// `None`: it has carried no request yet.
-    idle_since: Option<Instant>,
-}
-
-/// Limit of the idle connections to one destination.
-const MAX_IDLE_CONNECTIONS: usize = 256;
 /// A request of at most this size leaves in one piece. A server that closes without having read it has read nothing.
 const SMALL_REQUEST: u64 = 16 * 1024;
 /// How much later than the end of a connection the reset may arrive that says why, in milliseconds.
 const RESET_DELAY: u32 = 20;
 
 impl<P: 'static> Connection<P> {
-    /// Returns true if the connection is open and has nothing to read. An idle one has that only if the server closed it or
-    /// does not speak HTTP/1.1. Only the system knows of a close that has just arrived.
-    fn is_usable(&self, is_repeatable: bool) -> bool {
-        let mut buffered = self.buffered.borrow_mut();
-        buffered.is_open()
-            && buffered.poll_fill(&mut Context::from_waker(Waker::noop())).is_pending()
-            && (is_repeatable || !buffered.is_closed_by_peer())
-    }
-
-    /// Keeps the connection from returning to its pool.
-    pub fn close_after_response(&mut self) {
-        self.pool = Weak::new();
-    }
-
-    /// Returns the time since the last request; zero for a new connection.
-    fn idle_time(&self) -> Duration {
-        self.idle_since.map_or(Duration::ZERO, |since| since.elapsed())
-    }
-
-    /// Remembers after which time the server closed this connection.
-    fn note_close(&self) {
-        if let Some(pool) = self.pool.upgrade().filter(|_| self.idle_since.is_some()) {
-            pool.closes_after.set(pool.closes_after.get().min(self.idle_time()));
-        }
-    }
-
     /// Sends a request with additional fields, and waits for the head of the response.
     ///
     /// # Errors
@@ -158,6 +47,7 @@ impl<P: 'static> Connection<P> {
             Framing::Length(length) => length.saturating_add(self.buffered.borrow_mut().output().len() as u64),
             _ => u64::MAX,
         };
+        let is_to_server = self.next_hop == NextHop::Server;
         let mut sending = Sending {
             connection: &self.buffered,
             upload: Upload { writer: BodyWriter::new(framing), body },
@@ -166,25 +56,22 @@ impl<P: 'static> Connection<P> {
             end: EndFinder::default(),
             upload_result: None,
             is_half_closed: false,
+            is_to_server,
+            may_meet_stray_bytes: is_to_server && self.is_reused(),
+            skipped: 0,
         };
         let received = std::future::poll_fn(|context| sending.poll(context)).await;
-        let Sending { upload, upload_result, is_half_closed, .. } = sending;
+        let Sending { upload, upload_result, is_half_closed, skipped, .. } = sending;
+        if skipped > 0 {
+            self.note_stray_bytes();
+        }
         let received = match received {
             Ok(received) => received,
             Err(NoResponse::Fatal(error)) => return Err(error),
             Err(NoResponse::Closed(error)) => {
-                let mut failed = SendError::possible(match (&upload_result, &error) {
-                    (Some(Err(error)), _) | (_, Some(error)) => format!("the connection failed: {error}"),
-                    _ => "the connection was closed before the response".to_owned(),
-                });
-                failed.client_left = exchange.is_half_closed();
-                let is_reset = matches!(upload_result, Some(Err(_))) || error.is_some_and(|error| is_reset(&error));
-                self.note_close();
-                let can_tell = self.idle_since.is_some() && !self.is_relayed && size <= SMALL_REQUEST;
-                if can_tell && (is_reset || self.is_reset_soon().await) {
-                    failed.delivery = Delivery::Never;
-                }
-                return Err(failed);
+                let write_error = upload_result.and_then(Result::err);
+                let failed = self.explain_close(error, write_error, size).await;
+                return Err(SendError { client_left: exchange.is_half_closed(), ..failed });
             }
         };
         let is_uploaded = matches!(upload_result, Some(Ok(())));
@@ -205,7 +92,14 @@ impl<P: 'static> Connection<P> {
         self.buffered.borrow_mut().body = received.body;
         let exchange = (!is_half_closed).then(|| exchange.clone());
         let length = self.buffered.borrow().body.exact_length();
-        let stream = ResponseBody { connection: Some(self), persists: received.persists, is_uploaded, exchange };
+        let stream = ResponseBody {
+            connection: Some(self),
+            persists: received.persists,
+            body_may_follow: received.body_may_follow,
+            owes_acknowledgement: is_to_server,
+            is_uploaded,
+            exchange,
+        };
         let ReceivedResponse { status, reason, headers, .. } = received;
         let body = if length == Some(0) {
             stream.finish();
@@ -214,6 +108,29 @@ impl<P: 'static> Connection<P> {
             Body::from_stream(length.map_or(Length::Unknown, Length::Exact), Box::new(stream))
         };
         Ok(Response { status, reason, headers, body, is_last, reset: None })
+    }
+
+    /// Returns the error of a request of `size` bytes whose connection has ended before the response.
+    async fn explain_close(
+        &self,
+        read_error: Option<io::Error>,
+        write_error: Option<io::Error>,
+        size: u64,
+    ) -> SendError {
+        if self.expects_orderly_close && read_error.is_none() && self.buffered.borrow().input.is_empty() {
+            return SendError::never("the connection was closed before the request arrived");
+        }
+        let mut failed = SendError::possible(match write_error.as_ref().or(read_error.as_ref()) {
+            Some(error) => describe(error),
+            None => "the connection was closed before the response".to_owned(),
+        });
+        let is_reset = write_error.is_some() || read_error.is_some_and(|error| is_reset(&error));
+        self.note_close();
+        let can_tell = self.is_reused() && self.next_hop != NextHop::Relayed && size <= SMALL_REQUEST;
+        if can_tell && (is_reset || self.is_reset_soon().await) {
+            failed.delivery = Delivery::Never;
+        }
+        failed
     }
 
     /// Returns true if the server's system says that the request arrived after the server had closed the connection.
@@ -248,6 +165,11 @@ struct Sending<'a> {
     /// `None`: the upload goes on. If it failed, the response may have arrived before.
     upload_result: Option<io::Result<()>>,
     is_half_closed: bool,
+    is_to_server: bool,
+    /// True while the input may begin with what the server has written after its previous response.
+    may_meet_stray_bytes: bool,
+    /// The number of such bytes so far.
+    skipped: usize,
 }
 
 impl Sending<'_> {
@@ -270,22 +192,52 @@ impl Sending<'_> {
             self.is_half_closed = connection.poll_shutdown(context).is_ready();
         }
         loop {
-            match read_response(&mut connection.input, &mut self.end, self.method) {
-                Ok(Some(interim)) if is_interim(interim.status) => {
+            let received = self.next_head(&mut connection).map_err(NoResponse::Fatal)?;
+            match received {
+                Some(interim) if is_interim(interim.status) => {
                     self.exchange.receive_interim(Interim { status: interim.status, headers: interim.headers });
+                    if self.is_to_server {
+                        connection.acknowledge();
+                    }
                 }
-                Ok(Some(response)) => return Poll::Ready(Ok(response)),
-                Ok(None) => match ready!(connection.poll_fill(context)) {
-                    Ok(0) => return Poll::Ready(Err(NoResponse::Closed(None))),
-                    Ok(_) => {}
-                    Err(error) => return Poll::Ready(Err(NoResponse::Closed(Some(error)))),
-                },
-                Err(error) => {
-                    let error = SendError::possible(format!("the response is invalid: {}", error.detail));
-                    return Poll::Ready(Err(NoResponse::Fatal(error)));
+                Some(response) => return Poll::Ready(Ok(response)),
+                None => {
+                    let has_part = !connection.input.is_empty() || self.skipped > 0;
+                    let filled = connection.poll_fill(context);
+                    if filled.is_pending() && has_part && self.is_to_server {
+                        connection.acknowledge();
+                    }
+                    match ready!(filled) {
+                        Ok(0) => return Poll::Ready(Err(NoResponse::Closed(None))),
+                        Ok(_) => {}
+                        Err(error) => return Poll::Ready(Err(NoResponse::Closed(Some(error)))),
+                    }
                 }
             }
         }
+    }
+
+    /// Takes the head of a response off the input. `None`: more bytes are needed.
+    fn next_head(&mut self, connection: &mut Buffered) -> Result<Option<ReceivedResponse>, SendError> {
+        while self.may_meet_stray_bytes {
+            match stray::classify(&mut connection.input) {
+                Start::Undecided => return Ok(None),
+                Start::Response => self.may_meet_stray_bytes = false,
+                Start::Stray => {
+                    self.skipped += stray::skip(&mut connection.input);
+                    // Stray bytes may contain what looks like a response, so another connection is the safer way. A
+                    // request with any other method has been processed, and only this connection has its response.
+                    if self.method.is_safe() {
+                        return Err(SendError::never("the server has written more than its previous response"));
+                    }
+                    if self.skipped > stray::MAX_SKIPPED {
+                        return Err(SendError::possible("the response is invalid: it has no status line"));
+                    }
+                }
+            }
+        }
+        read_response(&mut connection.input, &mut self.end, self.method)
+            .map_err(|error| SendError::possible(format!("the response is invalid: {}", error.detail)))
     }
 }
 
@@ -323,6 +275,9 @@ impl Upload {
 struct ResponseBody<P: 'static> {
     connection: Option<Connection<P>>,
     persists: bool,
+    body_may_follow: bool,
+    /// True until the server has been told that the first part of the response has arrived.
+    owes_acknowledgement: bool,
     is_uploaded: Rc<Cell<bool>>,
     /// `None` once the connection is half closed.
     exchange: Option<Exchange>,
@@ -335,19 +290,11 @@ impl<P> ResponseBody<P> {
 
     /// Returns the connection to its pool if it can be used again. Otherwise it closes when the upload ends.
     fn release(&mut self) {
-        let Some(mut connection) = self.connection.take() else { return };
+        let Some(connection) = self.connection.take() else { return };
+        let Some(exchange) = self.exchange.as_ref().filter(|exchange| !exchange.is_half_closed()) else { return };
         let is_clean = connection.buffered.borrow().input.is_empty();
-        let Some(pool) = connection.pool.upgrade().filter(|_| self.persists && self.is_uploaded.get() && is_clean)
-        else {
-            return;
-        };
-        if self.exchange.as_ref().is_none_or(Exchange::is_half_closed) {
-            return;
-        }
-        connection.idle_since = Some(Instant::now());
-        let mut connections = pool.connections.borrow_mut();
-        if connections.len() < MAX_IDLE_CONNECTIONS {
-            connections.push(connection);
+        if self.persists && self.is_uploaded.get() && is_clean {
+            connection.release(exchange, self.body_may_follow);
         }
     }
 }
@@ -359,6 +306,9 @@ impl<P> Stream for ResponseBody<P> {
         // Only a failed upload closes the connection on this side.
         let is_upload_broken = !buffered.is_open();
         let mut polled = buffered.poll_body(context);
+        if polled.is_pending() && std::mem::take(&mut self.owes_acknowledgement) {
+            buffered.acknowledge();
+        }
         if let Poll::Ready(Some(Err(error))) = &mut polled {
             error.client_left = is_upload_broken || self.exchange.as_ref().is_none_or(Exchange::is_half_closed);
         }

@@ -15,6 +15,7 @@ use crate::{
     BodyError, Transport,
     batching::{offset_buffer, with_read_buffer},
     body::{Frame, Polled},
+    describe,
     memory::{self, Charge},
 };
 
@@ -128,6 +129,16 @@ impl Buffered {
         self.transport.as_ref().is_none_or(|transport| transport.is_closed_by_peer())
     }
 
+    /// Acknowledges what has arrived at once. Linux delays that by 40 ms on a connection that has carried requests, and a
+    /// server without `TCP_NODELAY` holds the rest of its response back meanwhile.
+    pub(super) fn acknowledge(&self) {
+        #[cfg(target_os = "linux")]
+        if let Some(tcp) = self.transport.as_ref().and_then(|transport| transport.tcp()) {
+            // Without it, the response only comes later.
+            let _ = socket2::SockRef::from(tcp).set_tcp_quickack(true);
+        }
+    }
+
     pub(super) fn take_error(&self) -> Option<io::Error> {
         self.transport.as_ref().and_then(|transport| transport.take_error())
     }
@@ -189,7 +200,7 @@ impl Buffered {
                         }
                     }
                     Ok(_) => {}
-                    Err(error) => return Poll::Ready(Some(Err(BodyError::new(error)))),
+                    Err(error) => return Poll::Ready(Some(Err(BodyError::new(describe(&error))))),
                 },
             }
         }

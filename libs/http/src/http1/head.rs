@@ -25,6 +25,8 @@ pub(super) struct ReceivedResponse {
     pub(super) headers: Headers,
     pub(super) body: Decoder,
     pub(super) persists: bool,
+    /// True if it can have no body, but describes one that a careless server writes all the same.
+    pub(super) body_may_follow: bool,
 }
 
 /// Takes the head of a request off the input. `None`: more bytes are needed.
@@ -130,7 +132,10 @@ pub(super) fn read_response(
         if status != StatusCode::SWITCHING_PROTOCOLS && status != StatusCode::UPGRADE_REQUIRED {
             headers.remove("upgrade");
         }
-        Ok(ReceivedResponse { status, reason, headers, body, persists })
+        let describes_body =
+            fields.is_chunked || fields.content_length.map_or(method == Method::HEAD, |length| length > 0);
+        let body_may_follow = describes_body && Response::is_bodiless(status, method);
+        Ok(ReceivedResponse { status, reason, headers, body, persists, body_may_follow })
     })
     .transpose()
 }

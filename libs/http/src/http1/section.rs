@@ -89,7 +89,9 @@ pub(super) fn with_fields<'input, T>(
         httparse::Error::HeaderName => HeadError::bad("it has an invalid field name"),
         httparse::Error::HeaderValue => HeadError::bad("it has an invalid field value"),
         httparse::Error::Token => HeadError::bad("its first line has an invalid method or target"),
-        error => HeadError::bad(format!("its head is invalid ({error})")),
+        httparse::Error::Version => HeadError::bad("its head is invalid: its first line names no version of HTTP/1"),
+        httparse::Error::Status => HeadError::bad("its head is invalid: its first line has no status code"),
+        httparse::Error::NewLine => HeadError::bad("its head is invalid: a line does not end where it should"),
     })
 }
 

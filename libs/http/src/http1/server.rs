@@ -21,6 +21,7 @@ use super::{
 use crate::{
     Body, Exchange, Refusal, Request, Response, Rewind, Service, Settings, Transport, Version,
     body::{Length, Polled, Stream},
+    exchange::ClientConnection,
 };
 
 /// Bytes of further requests that a client may send before the first one is answered.
@@ -30,6 +31,8 @@ const MAX_PIPELINED: usize = 64 * 1024;
 const LINGER: Duration = Duration::from_secs(5);
 /// The same after a switch of protocols, where the client must soon learn that its bytes reach nobody.
 const SWITCHED_LINGER: Duration = Duration::from_secs(1);
+/// The same after the orderly close of an idle connection, which a request may cross. It is longer than any round trip.
+const IDLE_LINGER: Duration = Duration::from_secs(1);
 
 /// Serves the requests of a connection one by one.
 pub(crate) async fn serve<S: Service>(
@@ -43,7 +46,7 @@ pub(crate) async fn serve<S: Service>(
     buffered.input = input;
     let connection = Rc::new(RefCell::new(buffered));
     let timer = pin!(tokio::time::sleep(settings.idle_timeout));
-    let mut server = Server { connection, settings, timer, shutdown, shutdown_at: None };
+    let mut server = Server { connection, client: Rc::default(), settings, timer, shutdown, shutdown_at: None };
     loop {
         match server.next_request(&service).await {
             Ok(Some(request)) => {
@@ -51,7 +54,12 @@ pub(crate) async fn serve<S: Service>(
                     break;
                 }
             }
-            Ok(None) => break,
+            Ok(None) => {
+                if service.closes_idle_in_order() {
+                    server.close_idle().await;
+                }
+                break;
+            }
             Err(HeadError { status, detail, is_http }) => {
                 let response = service.refuse(Refusal { status, detail });
                 let method = (&Method::GET, Version::Http11);
@@ -69,6 +77,7 @@ pub(crate) async fn serve<S: Service>(
 
 struct Server<'a, F> {
     connection: Rc<RefCell<Buffered>>,
+    client: Rc<ClientConnection>,
     settings: &'a Settings,
     /// Set anew only when it expires, and not with each request.
     timer: Pin<&'a mut Sleep>,
@@ -149,7 +158,7 @@ impl<F: Future<Output = ()>> Server<'_, F> {
             reader.borrow_mut().is_released = true;
             Body::empty()
         };
-        let exchange = Exchange::default();
+        let exchange = Exchange::on_http1(&self.client);
         let call = service.call(Request { head: Rc::new(head), body, exchange: exchange.clone() });
         let Some(response) = self.response(pin!(call), &exchange, version).await else { return false };
         let is_read = self.connection.borrow().body.is_complete();
@@ -247,6 +256,14 @@ impl<F: Future<Output = ()>> Server<'_, F> {
     /// Closes this half of the connection. Returns false if the client has gone.
     async fn shut_down(&mut self) -> bool {
         std::future::poll_fn(|context| self.connection.borrow_mut().poll_shutdown(context)).await.is_ok()
+    }
+
+    /// Closes an idle connection in order, and drops a request that is on its way.
+    async fn close_idle(&mut self) {
+        self.connection.borrow_mut().body = Decoder::until_close();
+        if tokio::time::timeout(IDLE_LINGER, self.shut_down()).await == Ok(true) {
+            self.linger(IDLE_LINGER).await;
+        }
     }
 
     /// Reads and drops what the client still sends of its request.

@@ -30,6 +30,7 @@ use crate::{
     exchange::Interim,
     limits::MAX_HEADER_LIST,
     read_ahead::read_in_pieces,
+    reason::describe_http2,
 };
 
 /// Bytes that a server may send of one body before the client takes them.
@@ -98,7 +99,7 @@ impl<P> Connection<P> {
         let flow = Flow::new(STREAM_WINDOW);
         let corked = Corked::new(read_in_pieces(transport));
         let transport = Metered::of_client(corked.clone(), Rc::clone(&flow.readings));
-        let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| error.to_string())?;
+        let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| describe_http2(&error))?;
         let mut pings = connection.ping_pong();
         let driver = crate::task::spawn(drive(connection, corked, Rc::clone(&flow), windows));
         if let (Settings::Unknown, Some(pings)) = (settings, &mut pings) {
@@ -155,9 +156,10 @@ impl<P> Connection<P> {
         let request = convert::to_request(head, additional)
             .ok_or_else(|| SendError::never("the target of the request cannot be sent over HTTP/2"))?;
         let mut sender = self.sender.clone();
-        std::future::poll_fn(|context| sender.poll_ready(context)).await.map_err(SendError::never)?;
+        let unsent = |error| SendError::never(describe_http2(&error));
+        std::future::poll_fn(|context| sender.poll_ready(context)).await.map_err(unsent)?;
         let is_ended = body.is_ended();
-        let (response, stream) = sender.send_request(request, is_ended).map_err(SendError::never)?;
+        let (response, stream) = sender.send_request(request, is_ended).map_err(unsent)?;
         let active = Active::new(&self.active);
         let upload = if is_ended { Sender::completed(stream) } else { Sender::new(stream, body) };
         let mut sending = Sending { response, upload, upload_result: None, exchange };
@@ -264,7 +266,7 @@ impl Sending<'_> {
         let is_unprocessed = error.is_remote() && (is_refused || error.is_go_away());
         SendError {
             delivery: if is_unprocessed { Delivery::Never } else { Delivery::Possible },
-            detail: error.to_string(),
+            detail: describe_http2(error),
             client_left: self.upload_result == Some(Err(SendFailure::Source)),
             reset: error.reason().filter(|_| error.is_reset() && error.is_remote()).map(Reset),
         }

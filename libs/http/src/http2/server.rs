@@ -73,6 +73,7 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     });
     let mut is_shutting_down = false;
     let last = Rc::new(Notify::new());
+    let client = Rc::default();
     loop {
         let accepting = std::future::poll_fn(|context| {
             if unanswered.as_mut().is_some_and(|pinging| pinging.as_mut().poll(context).is_ready()) {
@@ -96,7 +97,7 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
             Some(Ok((request, respond))) => {
                 let head = convert::request_head(&request);
                 let body = Received::body(request.into_body(), &head.headers, &flow);
-                let request = Request { head: Rc::new(head), body, exchange: Exchange::default() };
+                let request = Request { head: Rc::new(head), body, exchange: Exchange::on_http2(&client) };
                 crate::task::spawn(handle(service.clone(), request, respond, Rc::clone(&last)));
             }
             Some(Err(error)) => return tracing::debug!(%error, "an HTTP/2 connection ended with an error"),

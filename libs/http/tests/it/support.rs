@@ -21,7 +21,7 @@ use tokio::{
     sync::OnceCell,
 };
 
-const SETTINGS: Settings =
+pub const SETTINGS: Settings =
     Settings { idle_timeout: Duration::from_secs(60), head_timeout: Duration::from_secs(60), max_streams: 4000 };
 
 /// Forwards requests to the application, by the version that the client speaks.
@@ -48,7 +48,7 @@ impl Service for Forward {
                 let connection = cell.get_or_init(connect).await;
                 connection.send(&head, &[], body, &exchange).await
             } else {
-                let connection = match this.pool.take(Duration::from_secs(60), false) {
+                let connection = match this.pool.take_for(&exchange, Duration::from_secs(60), false) {
                     Some(connection) => connection,
                     None => {
                         let stream = TcpStream::connect(this.application).await.unwrap();
@@ -77,7 +77,8 @@ pub async fn with_proxy<T: Future<Output = ()>>(test: impl FnOnce(TcpListener, S
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = proxy.local_addr().unwrap();
     local.spawn_local(async move {
-        let service = Forward { application, pool: Rc::default(), shared: Rc::default() };
+        let pool = Rc::new(http1::Pool::to_server(Box::new(|| ())));
+        let service = Forward { application, pool, shared: Rc::default() };
         loop {
             let (client, _) = proxy.accept().await.unwrap();
             client.set_nodelay(true).unwrap();
