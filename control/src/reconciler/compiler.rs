@@ -19,7 +19,7 @@ use isthmus_config::{
     resource::Body,
 };
 use isthmus_mesh::{
-    model::{Resource, Service},
+    model::{Resource, Service, internal::InboundPools},
     name::{ClusterName, ServiceName},
     statement::annex::InheritedPolicy,
 };
@@ -148,6 +148,10 @@ impl Compiler {
 
     pub(crate) fn accepted_losses(&self) -> AcceptedLosses {
         self.compilation.accepted_losses()
+    }
+
+    pub(super) fn inbound_pools(&self) -> Option<&Arc<BTreeMap<String, InboundPools>>> {
+        self.compilation.inbound_pools()
     }
 
     pub(crate) fn configuration(&self) -> Option<Configuration> {

@@ -4,13 +4,16 @@
 mod bucket;
 mod snapshot;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use isthmus_config::compile::Resources;
 use isthmus_mesh::{
     changed_keys::is_same,
-    model::{Drained, Endpoints, Resource},
+    model::{
+        Drained, Endpoints, Resource,
+        internal::{InboundPools, InboundPoolsMember},
+    },
     public_dns::{Steering, SteeringMember},
     request::ingress::Withdrawal,
 };
@@ -43,6 +46,10 @@ pub struct SnapshotCache {
     snapshot: Snapshot,
     /// The resources in the snapshot.
     inputs: SnapshotInputs,
+    /// The inbound pools of Sidecar objects, which are sent with their scopes.
+    inbound_pools: Option<Arc<BTreeMap<String, InboundPools>>>,
+    /// True if they have changed since the last update.
+    has_new_pools: bool,
 }
 
 /// The resources of a snapshot, by where they come from. No key is in two of the maps.
@@ -74,6 +81,12 @@ impl SnapshotCache {
         self.snapshot.partial = partial;
     }
 
+    /// Sets the inbound pools for the next update.
+    pub(super) fn set_inbound_pools(&mut self, pools: Option<&Arc<BTreeMap<String, InboundPools>>>) {
+        self.has_new_pools |= self.inbound_pools.as_ref() != pools;
+        self.inbound_pools = pools.cloned();
+    }
+
     /// Takes over new versions of the resources. Returns the number of those that changed. The others cost nothing.
     ///
     /// # Errors
@@ -82,20 +95,30 @@ impl SnapshotCache {
         let known = self.inputs.clone();
         let changes =
             inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.changes_since(old, is_same));
-        let mut upserts = vec![];
+        let mut upserts = BTreeMap::new();
         let mut removals = vec![];
         for (key, resource) in changes {
             match resource {
                 Some(resource) => {
-                    upserts.push((self.encode(key, resource, &**resource)?, encode_for_gateways(resource)?))
+                    upserts.insert(key, (self.encode_whole(key, resource)?, encode_for_gateways(resource)?));
                 }
                 None => removals.push(key),
             }
         }
+        // A change of a pool alone leaves the compiled resource as it is.
+        if self.has_new_pools {
+            for (key, resource) in inputs.compiled.with_prefix("sidecar/") {
+                let encoded = self.encode_whole(key, resource)?;
+                if self.snapshot.get(key).is_none_or(|known| known.version != encoded.version) {
+                    upserts.insert(key, (encoded, None));
+                }
+            }
+        }
+        self.has_new_pools = false;
         let count = (upserts.len() + removals.len()) as u64;
         self.snapshot.version += u64::from(count > 0);
         removals.into_iter().for_each(|key| self.snapshot.remove(key));
-        upserts.into_iter().for_each(|(resource, for_gateways)| self.snapshot.insert(resource, for_gateways));
+        upserts.into_values().for_each(|(resource, for_gateways)| self.snapshot.insert(resource, for_gateways));
         self.inputs = inputs.clone();
         Ok(count)
     }
@@ -136,6 +159,31 @@ impl SnapshotCache {
         Ok(1)
     }
 
+    /// Encodes a resource with the members that its type lacks.
+    fn encode_whole(
+        &self,
+        key: &Arc<str>,
+        resource: &Arc<Resource>,
+    ) -> Result<Arc<VersionedResource>, serde_json::Error> {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            #[serde(flatten)]
+            resource: &'a Resource,
+            #[serde(flatten)]
+            pools: InboundPoolsMember,
+        }
+        let (Resource::Sidecars(sidecars), Some(all)) = (&**resource, &self.inbound_pools) else {
+            return self.encode(key, resource, &**resource);
+        };
+        let mut pools = InboundPoolsMember::default();
+        for scope in &sidecars.scopes {
+            if let Some(own) = all.get(&scope.origin) {
+                pools.inbound_pools.insert(scope.origin.clone(), own.clone());
+            }
+        }
+        self.encode(key, resource, &Body { resource, pools })
+    }
+
     /// Encodes a resource for the next version of the snapshot. `body` is what clients get.
     fn encode(
         &self,
@@ -174,7 +222,7 @@ fn encode_for_gateways(resource: &Resource) -> Result<Option<Bytes>, serde_json:
 pub(crate) mod tests {
     use isthmus_mesh::{
         model::{
-            ClusterHealth, NodePod, RemoteCluster,
+            ClusterHealth, NodePod, RemoteCluster, SidecarScope, Sidecars,
             node_pod::{Gate, Mode},
         },
         name::ClusterName,
@@ -225,6 +273,27 @@ pub(crate) mod tests {
         assert_eq!(cache.snapshot().version, first.version);
         assert_eq!(cache.replace(vec![cluster("a", 2)]).unwrap(), 2, "one is changed and one is removed");
         assert!(cache.snapshot().get("cluster/b").is_none() && first.get("cluster/b").is_some());
+    }
+
+    #[test]
+    fn a_new_inbound_pool_changes_only_the_resource_with_its_scope() {
+        let sidecars = |namespace: &str| {
+            let scope = SidecarScope { origin: format!("Sidecar {namespace}/default"), ..SidecarScope::default() };
+            Arc::new(Resource::Sidecars(Sidecars { namespace: Some(namespace.into()), scopes: vec![scope] }))
+        };
+        let resources = || vec![sidecars("shop"), sidecars("bank")];
+        let mut cache = SnapshotCache::default();
+        cache.replace(resources()).unwrap();
+        let without = cache.snapshot().get("sidecar/shop").unwrap().json.clone();
+        let pools = Arc::new(BTreeMap::from([("Sidecar shop/default".to_owned(), InboundPools::default())]));
+        cache.set_inbound_pools(Some(&pools));
+        assert_eq!(cache.replace(resources()).unwrap(), 1);
+        let json = cache.snapshot().get("sidecar/shop").unwrap().json.clone();
+        assert_eq!(serde_json::from_slice::<InboundPoolsMember>(&json).unwrap().inbound_pools, *pools);
+        assert_eq!(Resource::from_json(&json).unwrap(), *sidecars("shop"), "older proxies read it as before");
+        cache.set_inbound_pools(None);
+        assert_eq!(cache.replace(resources()).unwrap(), 1);
+        assert_eq!(cache.snapshot().get("sidecar/shop").unwrap().json, without);
     }
 
     #[test]

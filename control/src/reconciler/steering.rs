@@ -78,6 +78,7 @@ impl Reconciler {
         let (drained, withdrawal) = self.drain_of_ingresses();
         let public_dns = self.steering_of_ingresses();
         let cache = &mut self.snapshot_cache;
+        cache.set_inbound_pools(self.compiler.inbound_pools());
         let changed =
             cache.update(&resources).and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal, public_dns)?));
         changed.unwrap_or_else(|error| {

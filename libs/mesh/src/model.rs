@@ -13,6 +13,8 @@ mod fences;
 pub mod filter;
 mod import;
 pub mod ingress;
+#[doc(hidden)]
+pub mod internal;
 pub mod istio;
 pub mod legacy;
 pub mod node_pod;

@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_mesh::{model::Resource, telemetry::MeshConfig};
+use isthmus_mesh::{
+    model::{Resource, internal::InboundPools},
+    telemetry::MeshConfig,
+};
 
 use super::{
     Finding, LocalCluster, ambient_namespaces,
@@ -69,6 +72,7 @@ struct Run {
     status_keys: Vec<String>,
     gateways: Vec<ObjectId>,
     script_references: Vec<Reference>,
+    inbound_pools: Option<Arc<BTreeMap<String, InboundPools>>>,
 }
 
 /// The last runs of all units.
@@ -187,6 +191,7 @@ impl SharedObjects {
             status_keys: output.statuses.iter().map(|(key, _)| key.clone()).collect(),
             gateways: output.attachments.iter().map(|attachment| attachment.gateway.clone()).collect(),
             script_references: output.script_references,
+            inbound_pools: Some(output.inbound_pools).filter(|pools| !pools.is_empty()).map(Arc::new),
         };
         if old.read.dependencies != new.read.dependencies {
             for dependency in old.read.dependencies {
@@ -240,6 +245,10 @@ impl SharedObjects {
 
     pub(super) fn script_references(&self) -> Vec<&Reference> {
         self.runs.range(..Unit::Compiler(COMPILERS.len())).flat_map(|(_, run)| &run.script_references).collect()
+    }
+
+    pub(super) fn inbound_pools(&self) -> Option<&Arc<BTreeMap<String, InboundPools>>> {
+        self.runs.range(..Unit::Compiler(COMPILERS.len())).find_map(|(_, run)| run.inbound_pools.as_ref())
     }
 
     pub(super) fn findings(&self) -> impl Iterator<Item = &Finding> {

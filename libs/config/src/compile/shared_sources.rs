@@ -6,7 +6,7 @@ use std::{
 };
 
 use isthmus_mesh::{
-    model::{HttpRoute, Resource, StreamRoute, WeightedDestination, ingress::OwnGateways},
+    model::{HttpRoute, Resource, StreamRoute, WeightedDestination, ingress::OwnGateways, internal::InboundPools},
     name::ServiceName,
     telemetry::MeshConfig,
 };
@@ -59,6 +59,8 @@ pub(super) struct SharedOutput {
     /// The statuses for the Gateway API, each with its key.
     pub(super) statuses: Vec<(String, Status)>,
     pub(super) attachments: Vec<Attachment>,
+    /// The pools of Sidecar objects, by the `origin` of their scope.
+    pub(super) inbound_pools: BTreeMap<String, InboundPools>,
 }
 
 /// What has changed since the last compilation.

@@ -2,6 +2,7 @@
 //! that selects it, else the one without a selector, else that of the root namespace.
 
 mod inbound;
+mod pools;
 
 use std::collections::BTreeMap;
 
@@ -56,6 +57,9 @@ pub(crate) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
         let mut scopes = vec![];
         for &(located, spec) in entries.iter() {
             let ingress = inbound::listeners(located, spec, &secrets, output);
+            if let Some(pools) = pools::compile(located, spec, &mut output.findings) {
+                output.inbound_pools.insert(located.describe(), pools);
+            }
             scopes.push((located, SidecarScope { ingress, ..scope(located, spec, mode) }));
         }
         close_egress(&stand_ins, &mut scopes);
@@ -176,10 +180,7 @@ fn unsupported(located: &Located, spec: &SidecarSpec) -> Vec<Finding> {
         let reason = || format!("it is not supported, so {instead}");
         findings.extend(is_set.then(|| located.finding(Kind::Unsupported, format!("spec.{field}"), reason())));
     };
-    let instead = "inbound connections are not limited; set connectionPool in a DestinationRule, or use a RateLimit";
-    report(spec.inbound_connection_pool.is_some(), "inboundConnectionPool", instead);
     for (index, listener) in spec.ingress.iter().enumerate() {
-        report(listener.connection_pool.is_some(), &format!("ingress[{index}].connectionPool"), instead);
         let instead = "no further port is opened; clients reach this one at the address of the workload";
         report(!ANY_ADDRESS.contains(&listener.bind.as_str()), &format!("ingress[{index}].bind"), instead);
         report(listener.capture_mode == CaptureMode::None, &format!("ingress[{index}].captureMode"), instead);

@@ -29,7 +29,7 @@ impl Body {
 
     /// Returns true if the JSON under a key has members that [`Resource`] lacks. Encoding the resource again would lose them.
     pub(in crate::feed) fn has_later_members(key: &str) -> bool {
-        key == isthmus_mesh::model::Drained::KEY
+        key == isthmus_mesh::model::Drained::KEY || key.starts_with("sidecar/")
     }
 
     /// Returns the key.

@@ -8,6 +8,8 @@ mod levels;
 mod settings;
 mod unsupported;
 
+pub(in crate::compile) use self::settings::connection_pool;
+
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use isthmus_mesh::{

@@ -31,7 +31,7 @@ pub struct SidecarSpec {
     pub ingress: Vec<IngressListenerSpec>,
     /// The services that the workloads know. Empty: all.
     pub egress: Vec<EgressListenerSpec>,
-    /// Limits of inbound connections. Unsupported.
+    /// The `connectionPool` for the connections to the application.
     pub inbound_connection_pool: Option<Value>,
     /// `None`: that of the mesh.
     pub outbound_traffic_policy: Option<OutboundTrafficPolicy>,
@@ -51,7 +51,7 @@ pub struct IngressListenerSpec {
     pub default_endpoint: String,
     /// The TLS that the sidecar terminates.
     pub tls: Option<ServerTlsSettings>,
-    /// Limits of its connections. Unsupported.
+    /// The `connectionPool` for the connections to this port of the application.
     pub connection_pool: Option<Value>,
 }
 

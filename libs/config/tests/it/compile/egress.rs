@@ -274,3 +274,16 @@ fn an_inbound_listener_cannot_lead_to_the_sidecar_or_to_another_host() {
     let without_selector = object("Sidecar", "shop/s", "ingress: [{port: {number: 81}}]");
     assert_eq!(finding_fields(&cluster(&[&without_selector]).compile()), [(Kind::Invalid, "spec.ingress")]);
 }
+
+#[test]
+fn the_inbound_pools_of_a_sidecar_are_compiled_and_what_has_no_effect_is_reported() {
+    let spec = "workloadSelector: {labels: {a: b}}, inboundConnectionPool: {tcp: {maxConnections: 4}, http: {maxRetries: 1}},
+  ingress: [{port: {number: 81}, connectionPool: {tcp: {maxConnections: 2}}}, {port: {number: 82}, connectionPool: {udp: {}}}]";
+    let cluster = cluster(&[&object("Sidecar", "shop/s", spec)]);
+    let compilation = cluster.compile_next(Compilation::default());
+    let mut fields: Vec<_> = finding_fields(&compilation.compiled).into_iter().map(|(_, field)| field).collect();
+    fields.sort_unstable();
+    assert_eq!(fields, ["spec.inboundConnectionPool.http.maxRetries", "spec.ingress[1].connectionPool"]);
+    let pools = &compilation.inbound_pools().unwrap()["Sidecar shop/s"];
+    assert_eq!([80, 81, 82].map(|port| pools.at(port).unwrap().settings.max_connections), [Some(4), Some(2), Some(4)]);
+}

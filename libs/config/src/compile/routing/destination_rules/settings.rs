@@ -112,7 +112,7 @@ fn locality_order(setting: &spec::LocalityLbSetting) -> LocalityOrder {
     }
 }
 
-fn connection_pool(spec::ConnectionPool { tcp, http }: &spec::ConnectionPool) -> ConnectionPool {
+pub(in crate::compile) fn connection_pool(spec::ConnectionPool { tcp, http }: &spec::ConnectionPool) -> ConnectionPool {
     let probes = |keepalive: &spec::TcpKeepalive| TcpKeepalive {
         probes: if_set(keepalive.probes),
         time: keepalive.time,

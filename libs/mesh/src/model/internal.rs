@@ -1,0 +1,55 @@
+//! Parts of the model that only the crates of Isthmus share. They are not offered to other programs, and may change.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use super::traffic_policy::ConnectionPool;
+
+/// The member `inboundPools` in the JSON of a [`Sidecars`](super::Sidecars) resource. Proxies before 0.6.0 ignore it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct InboundPoolsMember {
+    /// The pools of the Sidecar objects that have any, by the `origin` of their scope.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub inbound_pools: BTreeMap<String, InboundPools>,
+}
+
+/// The pools of one Sidecar object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct InboundPools {
+    /// `inboundConnectionPool`.
+    pub default: Option<InboundPool>,
+    /// The `connectionPool` of each listener that has one, by its port.
+    pub ports: BTreeMap<u16, InboundPool>,
+}
+
+impl InboundPools {
+    /// Returns the pool of a port of the workload.
+    #[must_use]
+    pub fn at(&self, port: u16) -> Option<&InboundPool> {
+        self.ports.get(&port).or(self.default.as_ref())
+    }
+}
+
+/// The settings for the connections from a sidecar to its application.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct InboundPool {
+    /// The limits.
+    pub settings: ConnectionPool,
+    /// The limit for opening a connection. `None`: the default.
+    pub connect_timeout: Option<Duration>,
+}
+
+impl InboundPool {
+    /// Returns a pool with these settings.
+    #[must_use]
+    pub fn new(settings: ConnectionPool, connect_timeout: Option<Duration>) -> Self {
+        Self { settings, connect_timeout }
+    }
+}
