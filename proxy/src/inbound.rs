@@ -14,6 +14,7 @@ mod istio;
 mod mesh_hello;
 mod moves;
 mod offer;
+mod pool;
 mod port_tls;
 pub(crate) mod probes;
 mod served_pod;
@@ -57,7 +58,7 @@ use crate::{
     telemetry::{certificate::PeerCertificate, details::Downstream},
     upstream::{
         connect::{parse_server_name, parse_workload_port},
-        inner_protocol::{InnerProtocol, is_to_pod, knows_offers},
+        inner_protocol::{InnerProtocol, is_http1_v3, is_to_pod, knows_offers},
         movable::Channel,
         pool::Peer,
         preface::PrefacedStream,
@@ -237,6 +238,7 @@ fn identify(
     })?;
     let peer_certificate = stream.get_ref().1.peer_certificates().and_then(PeerCertificate::of);
     let knows_offers = knows_offers(stream.get_ref().1);
+    let speaks_http1_v3 = is_http1_v3(stream.get_ref().1);
     let connector = &worker.shared.connector;
     let (stream, preface) = PrefacedStream::new(stream, connector.metadata(), Kind::Metadata, |_| Ok(()));
     // On a TCP connection, the metadata tells the client's sidecar that the connection stands.
@@ -253,6 +255,7 @@ fn identify(
     let id_for_admission = admission::caller_id(&id);
     let mut peer = Peer::new(Some(preface), Some(id), assumed);
     peer.knows_offers = knows_offers;
+    peer.speaks_http1_v3 = speaks_http1_v3;
     peer.passes_bytes = !is_http;
     peer.confirmation = stream.confirmation();
     let application = RefCell::new(application);

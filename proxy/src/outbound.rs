@@ -159,7 +159,7 @@ async fn serve_routed(
     } else {
         None
     };
-    let route = SelectedRoute::new(worker, routing, called, &request.head);
+    let route = SelectedRoute::for_client(worker, routing, called, &request);
     route.describe(&mut record);
     if route.guarded_host().is_some() {
         record.details.decisions.get_or_insert_default();

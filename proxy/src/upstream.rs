@@ -12,6 +12,7 @@
 //! | `circuit_breaker`, `lifetime` | the limits of a `connectionPool`: on what is in flight, and on each connection |
 //! | `cluster` | rate limit and request counts of a service in one cluster |
 //! | `endpoint_stats` | the open requests and the health of each endpoint |
+//! | `failure` | the text that a client gets when a connection fails |
 //! | `path` | the state of the paths to remote clusters |
 
 pub(crate) mod application_socket;
@@ -21,6 +22,7 @@ pub(crate) mod connect;
 pub(crate) mod dial;
 pub(crate) mod endpoint_stats;
 pub(crate) mod external;
+pub(crate) mod failure;
 pub(crate) mod inner_protocol;
 pub(crate) mod istio;
 pub(crate) mod lifetime;

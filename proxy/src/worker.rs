@@ -9,6 +9,7 @@ pub(crate) mod filters;
 pub(crate) mod gates;
 pub(crate) mod guard_failures;
 pub(crate) mod in_flight;
+pub(crate) mod inbound_pools;
 pub(crate) mod istio;
 pub(crate) mod pod_health;
 pub(crate) mod policies;
@@ -49,6 +50,7 @@ use self::{
     filters::{Filters, Tokens},
     gates::Gates,
     in_flight::InFlight,
+    inbound_pools::InboundPools,
     istio::{Coexistence, certificate::Renewal},
     pod_health::PodHealth,
     policies::Policies,
@@ -103,6 +105,7 @@ pub(crate) struct Shared {
     pub(crate) replaced: Replaced,
     pub(crate) pod_health: PodHealth,
     pub(crate) admissions: Admissions,
+    pub(crate) inbound_pools: InboundPools,
     /// Only the sidecar of a program of `isthmus run` has them.
     pub(crate) faults: OnceLock<Arc<faults::Faults>>,
     pub(crate) filters: Filters,
@@ -201,6 +204,7 @@ impl Shared {
             guard_failures: guard_failures::GuardFailures::default(),
             drain,
             in_flight: InFlight::default(),
+            inbound_pools: InboundPools::default(),
             configured: watch::Sender::new(false),
             reporter: OnceLock::new(),
             listening: watch::Sender::new(0),

@@ -145,11 +145,16 @@ impl Network {
         if let Ok(address) = host.parse() {
             return Ok(vec![SocketAddr::new(address, port)]);
         }
-        match &self.0 {
+        let found = match &self.0 {
             // It is boxed, so that the futures of a sidecar reserve no room for a resolver.
             Some(pod) => Box::pin(pod.resolver.resolve(host, port)).await,
-            None => Ok(tokio::net::lookup_host((host, port)).await?.collect()),
-        }
+            None => tokio::net::lookup_host((host, port)).await.map(Iterator::collect),
+        };
+        // The clients of a proxy see this text, and the two resolvers would each give their own.
+        found.map_err(|error| {
+            tracing::debug!(host, %error, "a DNS lookup has failed");
+            io::Error::new(error.kind(), format!("DNS has no address for {host}"))
+        })
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
     telemetry::{DestinationService, Record},
     tls::servers::Table,
     upstream::dial::Dial,
-    worker::{Worker, admissions::SharedAdmission},
+    worker::{Worker, admissions::SharedAdmission, inbound_pools::ApplicationPool},
 };
 
 /// The port of a service that a client has named in its handshake.
@@ -47,6 +47,8 @@ pub(super) struct Application {
     pub(super) is_endpoint: bool,
     /// `None`: the client has called an address and not a service, so it has no other endpoint to go to.
     pub(super) admission: Option<SharedAdmission>,
+    /// The `connectionPool` for the connections to it, if there is one.
+    pub(super) pool: Option<Arc<ApplicationPool>>,
 }
 
 impl Application {
@@ -55,7 +57,7 @@ impl Application {
         address: SocketAddr,
         client: IpAddr,
         destination_service: Arc<DestinationService>,
-        is_grpc_web_service: bool,
+        service: Option<(&ServiceState, u16)>,
     ) -> Self {
         let table = worker.shared.servers.table.load();
         let mut to = table.inbound.get(&address.port()).map_or(address, |port| port.listener.application(address));
@@ -68,7 +70,11 @@ impl Application {
             Dial::application(to, worker.shared.application_source(), Some(client).filter(|_| !to.ip().is_loopback()));
         let config = &worker.shared.config;
         let dial = if config.call_from_pod_address { dial.without_loopback(config.application) } else { dial };
-        let protocol = declared_protocol(&worker.shared.snapshot.load(), &table, address, to.port());
+        let snapshot = worker.shared.snapshot.load();
+        let protocol = declared_protocol(&snapshot, &table, address, to.port());
+        let policy = service.map(|(state, port)| state.service.policy.for_port(port));
+        let pool = worker.shared.inbound_pools.of(&snapshot.scope.origin, address.port(), policy, to);
+        let is_grpc_web_service = service.is_some_and(|(state, port)| state.service.translates_grpc_web(port));
         // A listener of the Sidecar object decides for its own port.
         let translates_grpc_web =
             table.inbound.get(&address.port()).map_or(is_grpc_web_service, |port| port.listener.grpc_web);
@@ -83,6 +89,7 @@ impl Application {
             other_name: None,
             is_endpoint: true,
             admission: None,
+            pool,
         }
     }
 
@@ -125,12 +132,11 @@ impl Application {
 /// Returns the application for a client that connected to an address of the workload.
 pub(super) fn application_at(worker: &Worker, address: SocketAddr, client: IpAddr) -> Application {
     let found = worker.shared.snapshot.load().workload_by_address(address);
-    let is_grpc_web = found.as_ref().is_some_and(|(state, _, port)| state.service.translates_grpc_web(*port));
-    let service = match found {
+    let labels = match &found {
         Some((state, ..)) => Arc::clone(state.destination_service(HostScope::Cluster)),
         None => Arc::clone(&worker.shared.passthrough),
     };
-    Application::new(worker, address, client, service, is_grpc_web)
+    Application::new(worker, address, client, labels, found.as_ref().map(|(state, _, port)| (&**state, *port)))
 }
 
 /// Returns the application's port for a port of a service, if the client may call it. A client of another cluster may
@@ -165,7 +171,7 @@ pub(super) fn application_of_service(
     let (own, other) = called.dialled.addresses(worker);
     let to = SocketAddr::new(own, target.unwrap_or_default());
     let labels = |scope| Arc::clone(state.destination_service(scope));
-    let application = Application::new(worker, to, address, labels(scope), state.service.translates_grpc_web(port));
+    let application = Application::new(worker, to, address, labels(scope), Some((&state, port)));
     Some(Application {
         other_name: Some((other_scope, labels(other_scope))),
         is_endpoint: target.is_some(),
@@ -195,7 +201,7 @@ fn application_of_pod(
         endpoint.and_then(|endpoint| Some(SocketAddr::new(endpoint.address.ip(), *endpoint.targets.get(&port)?)));
     let to = target.unwrap_or(SocketAddr::new(worker.shared.config.application, 0));
     let labels = Arc::clone(state.destination_service(HostScope::ClusterSet));
-    let application = Application::new(worker, to, client, labels, state.service.translates_grpc_web(port));
+    let application = Application::new(worker, to, client, labels, Some((state, port)));
     let admission = Some(worker.shared.admissions.of(to));
     Some(Application { protocol, is_endpoint: target.is_some(), admission, ..application })
 }

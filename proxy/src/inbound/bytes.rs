@@ -11,11 +11,7 @@ use std::{
 
 use isthmus_http::{Rewind, Transport};
 use isthmus_mesh::{request::response_flag::ResponseFlag, statement::Protocol};
-use isthmus_runtime::keepalive;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Application, Caller, port_tls, proxy_http};
 use crate::{
@@ -25,7 +21,7 @@ use crate::{
     },
     security::{self, Permit, Reason},
     telemetry::{Record, details::Upstream},
-    upstream::application_socket,
+    upstream::{application_socket, failure::describe, lifetime},
     worker::Worker,
 };
 
@@ -183,21 +179,27 @@ async fn serve_undeclared<S>(
 /// A connection to the application.
 struct Server {
     began: Instant,
-    stream: io::Result<Rewind<TcpStream>>,
+    stream: io::Result<Rewind<Box<dyn Transport>>>,
 }
 
 impl Server {
     async fn connect(worker: &Worker, application: &Application) -> Self {
         let began = Instant::now();
-        let stream =
-            application_socket::connect(&worker.shared.config, worker.shared.network(), application.dial).await;
+        Self { began, stream: Self::open(worker, application).await.map(Rewind::new) }
+    }
+
+    async fn open(worker: &Worker, application: &Application) -> io::Result<Box<dyn Transport>> {
+        let shared = &worker.shared;
+        let pool = application.pool.as_deref();
+        let timeout = pool.and_then(|pool| pool.connect_timeout).unwrap_or(Duration::MAX);
+        let connecting = application_socket::connect(&shared.config, shared.network(), application.dial);
+        let stream = tokio::time::timeout(timeout, connecting).await.map_err(|_| io::ErrorKind::TimedOut)??;
+        let settings = pool.map(|pool| &*pool.breaker.settings);
         // Only the cluster proxy serves applications on other machines.
-        if worker.shared.config.cluster_proxy
-            && let Ok(stream) = &stream
-        {
-            keepalive::enable(stream);
+        if shared.config.cluster_proxy || settings.is_some() {
+            lifetime::set_keepalive(&stream, settings);
         }
-        Self { began, stream: stream.map(Rewind::new) }
+        Ok(lifetime::expiring(Box::new(stream), settings))
     }
 }
 
@@ -236,6 +238,15 @@ where
         deny(caller, client).await;
         return Ending::Refused;
     };
+    let _slot = match application.pool.as_ref().map(|pool| pool.breaker.admit_connection()).transpose() {
+        Ok(slot) => slot,
+        Err(overflow) => {
+            record.flag = Some(ResponseFlag::UpstreamOverflow);
+            record.details.failure = Some(overflow.describe_inbound().into());
+            record_end(worker, record, Instant::now());
+            return Ending::Refused;
+        }
+    };
     let server = match server {
         Some(server) => server,
         None => Server::connect(worker, application).await,
@@ -253,7 +264,7 @@ where
 
 fn set_connection_failure(record: &mut Record, error: &io::Error) {
     record.flag = Some(ResponseFlag::UpstreamConnectionFailure);
-    record.details.failure = Some(error.to_string().into());
+    record.details.failure = Some(describe(error).into());
 }
 
 fn record_end(worker: &Worker, mut record: Record, began: Instant) {
@@ -271,7 +282,7 @@ async fn copy(
     permit: &Permit,
     record: &mut Record,
     client: &mut impl Transport,
-    mut server: Rewind<TcpStream>,
+    mut server: Rewind<Box<dyn Transport>>,
 ) -> Ending {
     record.details.upstream = Some(Upstream::new(&server, String::new()));
     let set_labels = |record: &mut Record| {

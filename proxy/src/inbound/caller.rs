@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_http::Transport;
+use isthmus_http::{Request, Transport};
 use isthmus_mesh::{
     request::{admission::CallerId, ingress::ForwardedClient},
     statement::Protocol,
@@ -18,7 +18,7 @@ use super::application::{Application, CalledService, application_at, application
 use crate::{
     security::{Arrival, Client, Reason},
     telemetry::{Record, Reporter, details::Downstream},
-    upstream::pool::Peer,
+    upstream::pool::{Login, Peer},
     worker::Worker,
 };
 
@@ -70,6 +70,12 @@ impl Caller {
     /// Returns true if it has a proxy of this mesh.
     pub(super) fn has_sidecar(&self) -> bool {
         self.is_authenticated() && !self.client.is_from_istio()
+    }
+
+    /// Returns true if it is a proxy that may send the requests of other clients on the connection of this request.
+    pub(super) fn shares_connection(&self, request: &Request) -> bool {
+        let is_dedicated = self.peer.speaks_http1_v3 && Login::concerns(&request.head, &request.exchange);
+        self.is_authenticated() && !self.peer.passes_bytes && !is_dedicated
     }
 
     /// Tells the security checks how its call arrives.

@@ -22,6 +22,7 @@ use super::{
     filtering::Filtering,
     istio,
     offer::ReceivedOffer,
+    pool,
     tunnel::Tunnel,
 };
 use crate::{
@@ -37,7 +38,7 @@ use crate::{
             rejects,
         },
     },
-    routing::forward::{self, OutgoingRequest},
+    routing::forward::OutgoingRequest,
     security::{self, Arrival, Denial, Reason},
     telemetry::{
         Record, Reporter,
@@ -69,6 +70,7 @@ where
     };
     let has_sidecar = caller.has_sidecar();
     let is_from_istio = caller.client.is_from_istio();
+    let is_from_other_cluster = caller.client.import.is_some();
     let shared = Arc::clone(&worker.shared);
     let unready = shared.readiness.next_unready();
     let patches = || shared.filters.chain(Direction::Inbound).and_then(|chain| Patches::of(&chain, &ports, ""));
@@ -77,6 +79,9 @@ where
         tokio::select! {
             () = outdated => {}
             () = drain_announced(&shared) => {}
+            // A sidecar in another cluster does not know single endpoints. If its connection came just after the start of the
+            // drain, it would use that until this process ends.
+            () = shared.drain.draining(), if is_from_other_cluster => tokio::time::sleep(DRAIN_PROPAGATION).await,
             // A client's sidecar can use other endpoints. A client without one keeps its connection, as it would
             // without a mesh.
             () = unready, if has_sidecar => tokio::time::sleep(DRAIN_PROPAGATION).await,
@@ -112,6 +117,10 @@ impl Service for InboundService {
         }
     }
 
+    fn closes_idle_in_order(&self) -> bool {
+        self.caller.peer.speaks_http1_v3
+    }
+
     fn refuse(&self, refusal: Refusal) -> Response {
         let record = self.caller.record(&self.worker, &self.caller.application.borrow());
         refuse_request(&self.worker, record, &refusal)
@@ -120,6 +129,9 @@ impl Service for InboundService {
 
 async fn handle_request(worker: Rc<Worker>, caller: Rc<Caller>, is_refused: bool, mut request: Request) -> Response {
     let began = Instant::now();
+    if caller.shares_connection(&request) {
+        request.exchange.mark_connection_shared();
+    }
     let own_metadata =
         caller.client.is_from_istio().then(|| istio::exchange_metadata(&worker, &caller, &mut request)).flatten();
     if is_refused || security::has_closed(&worker, &caller.client) {
@@ -306,8 +318,7 @@ async fn send(
             let text = b"this error was requested with `isthmus cluster fault`\n";
             return Ok((local_reply(&request.head, 500, None, text), None));
         }
-        let sent = forward::send_plain(worker, application.dial, &request, version).await;
-        sent.map(|(response, peer)| (response, peer.upstream.clone()))
+        pool::send(worker, application, &request, version).await
     });
     let sent = poll_fn(|context| {
         if request.exchange.has_given_up() {
@@ -339,10 +350,11 @@ async fn send(
     }
     tracing::debug!(client = %caller.client, error.detail, "the application did not respond");
     let name = &worker.shared.config.common.name;
-    let detail = format!("the application of {name} does not respond: {}", error.detail);
+    let what = if error.is_overflow { "is busy" } else { "does not respond" };
+    let detail = format!("the application of {name} {what}: {}", error.detail);
     let mut response = Response { reset: error.reset, ..error_response(record, error.flag, &detail) };
     // A client that keeps its connection to this pod has to connect again to learn that the pod is down.
-    response.is_last |= !error.is_sent && caller.peer.passes_bytes;
+    response.is_last |= !error.is_sent && !error.is_overflow && caller.peer.passes_bytes;
     if error.is_on_new_connection() && caller.peer.knows_offers {
         response.headers.append(NEW_CONNECTION, b"1");
     }

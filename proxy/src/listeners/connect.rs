@@ -39,7 +39,7 @@ use crate::{
         calls::{CallKey, OpenCall},
         details::{Downstream, Upstream},
     },
-    upstream::dial,
+    upstream::{dial, failure::describe},
     worker::Worker,
 };
 
@@ -114,7 +114,9 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
         tokio::time::timeout(CONNECT_TIMEOUT, dial::connect_to_host(worker.shared.network(), host, port)).await;
     let server = match connected.map_err(io::Error::from).flatten() {
         Ok(server) => server,
-        Err(error) => return refuse(ResponseFlag::UpstreamConnectionFailure, &error.to_string()),
+        Err(error) => {
+            return refuse(ResponseFlag::UpstreamConnectionFailure, &describe(&error));
+        }
     };
     let (tunnel, response) = Tunnel::open(request.body);
     let call = worker.calls.open(CallKey::passthrough(host, port, None));

@@ -61,14 +61,14 @@ use isthmus_mesh::request::response_flag::ResponseFlag;
 
 pub(crate) use self::{
     affinity::{Affinity, RemoteHashing},
-    attempt_error::{ALL_EJECTED, Silence},
+    attempt_error::{ALL_EJECTED, AttemptError, Silence},
     candidates::{Candidates, TriedUpstreams},
     connect::Connecting,
     external::server_of,
     hop::{Hop, HopRecorder},
     order::PriorityOrder,
     outcome::Outcome,
-    plain::send_plain,
+    plain::{PlainDestination, send_plain},
     refusal::{RateLimited, format_rate, is_failed_over, no_usable_endpoint},
     restrictions::Restrictions,
     stream_opener::{MIN_ANSWER_TIMEOUT, StreamOpener},
@@ -76,7 +76,7 @@ pub(crate) use self::{
     workload::{connect_by_address, istio_hop_to},
 };
 use self::{attempts::Attempts, offers::Offers, tally::Tally};
-use crate::{protocol::body::replay::ReplayableBody, worker::Worker};
+use crate::{protocol::body::replay::ReplayableBody, upstream::pool::Login, worker::Worker};
 
 /// A request on its way to an upstream. Attempts share it.
 pub(crate) struct OutgoingRequest {
@@ -103,7 +103,9 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
 /// Makes the attempts that one state of the service allows.
 async fn send(worker: &Rc<Worker>, target: &Target<'_>, request: &OutgoingRequest) -> Outcome {
     let affinity = Affinity::of(worker, target, Some(&request.head));
-    let hash = affinity.as_ref().map(|affinity| affinity.hash);
+    // A client that has logged in on its connection is bound to its endpoint like a session.
+    let login_seed = || Login::of(&request.head, &request.exchange)?.seed();
+    let hash = affinity.as_ref().map(|affinity| affinity.hash).or_else(login_seed);
     let Some((priorities, chosen)) = target.choose_priority(hash) else {
         target.record_refusal();
         return Outcome {

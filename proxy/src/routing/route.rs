@@ -32,6 +32,7 @@ use crate::{
     },
     routing::forward::{self, HopRecorder, Outcome, Target},
     telemetry::Record,
+    upstream::pool::Login,
     worker::Worker,
 };
 
@@ -89,6 +90,27 @@ impl<'a> SelectedRoute<'a> {
         called: Option<Called<'a>>,
         head: &RequestHead,
     ) -> Self {
+        Self::select(worker, routing, called, head, fastrand::u64(..))
+    }
+
+    /// Does the same for the request of a client. Once that has logged in on its connection, it keeps its destination.
+    pub(crate) fn for_client(
+        worker: &'a Rc<Worker>,
+        routing: Routing<'a>,
+        called: Option<Called<'a>>,
+        request: &Request,
+    ) -> Self {
+        let seed = Login::of(&request.head, &request.exchange).and_then(Login::seed);
+        Self::select(worker, routing, called, &request.head, seed.unwrap_or_else(|| fastrand::u64(..)))
+    }
+
+    fn select(
+        worker: &'a Rc<Worker>,
+        routing: Routing<'a>,
+        called: Option<Called<'a>>,
+        head: &RequestHead,
+        random: u64,
+    ) -> Self {
         let Routing { tables, port, scheme, .. } = routing;
         let mut cors = cors::Decision::default();
         let mut matched = None;
@@ -106,7 +128,7 @@ impl<'a> SelectedRoute<'a> {
             matched = Some((found, table));
             break;
         }
-        let to = matched.and_then(|(matched, _)| pick_destination(&matched.route.destinations, fastrand::u64(..)));
+        let to = matched.and_then(|(matched, _)| pick_destination(&matched.route.destinations, random));
         let not_found = |detail| Err((ResponseFlag::NoRouteFound, detail));
         let destination = match (to, matched, called) {
             (Some(to), ..) => Destination::resolve(worker, to, called, port),

@@ -22,6 +22,14 @@ pub(crate) struct Overflow {
     limit: u32,
 }
 
+impl Overflow {
+    /// Returns the text for a limit of the connections to the application, which a Sidecar object may have set too.
+    pub(crate) fn describe_inbound(&self) -> String {
+        let Self { field, limit } = self;
+        format!("the limit {field}: {limit} of its inbound connection pool is reached")
+    }
+}
+
 #[derive(Default)]
 struct Count(Arc<AtomicU32>);
 

@@ -36,6 +36,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::upstream::{
     external::{Originator, Resolver},
+    failure::describe,
     inner_protocol::InnerProtocol,
     movable::{Channel, KeptBytes},
     own_address,
@@ -46,7 +47,7 @@ use crate::upstream::{
 /// An inner connection could not be opened. Nothing of the request was sent.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    #[error("no connection to {to}: {source}")]
+    #[error("no connection to {to}: {}", describe(.source))]
     Unreachable { to: String, source: io::Error },
     #[error("{to} did not respond within {timeout:?}")]
     Timeout { to: String, timeout: Duration },

@@ -2,6 +2,7 @@
 
 use rustls::CommonState;
 
+const HTTP1_V3: &[u8] = b"isthmus-http1/3";
 const TCP: &[u8] = b"isthmus-tcp/1";
 const TCP_TO_POD: &[u8] = b"isthmus-tcp-pod/1";
 
@@ -20,10 +21,11 @@ pub(crate) enum InnerProtocol {
 impl InnerProtocol {
     pub(crate) const ALL: [Self; 3] = [Self::Http2, Self::Http1, Self::Tcp];
 
-    /// Returns the names of its versions, the newest first. Version 2 of HTTP has offers, and marks retried errors.
+    /// Returns the names of its versions, the newest first. Version 2 of HTTP has offers, and marks retried errors. For version 3, see
+    /// [`is_http1_v3`].
     pub(crate) fn alpn(self) -> &'static [&'static [u8]] {
         match self {
-            Self::Http1 => &[b"isthmus-http1/2", b"isthmus-http1/1"],
+            Self::Http1 => &[HTTP1_V3, b"isthmus-http1/2", b"isthmus-http1/1"],
             Self::Http2 => &[b"isthmus-h2/2", b"isthmus-h2/1"],
             Self::Tcp => &[TCP],
             Self::TcpToPod => &[TCP_TO_POD, TCP],
@@ -48,6 +50,14 @@ impl InnerProtocol {
 /// first request of a connection leaves before the server's metadata has arrived.
 pub(crate) fn knows_offers(session: &CommonState) -> bool {
     session.alpn_protocol().is_some_and(|name| !name.ends_with(b"/1"))
+}
+
+/// Returns true if both sides of an inner connection make these promises, which releases before 0.6.0 do not:
+///
+/// - Once the client has sent credentials that log a connection in, it sends only the requests of that user's connection.
+/// - The server sends TLS's `close_notify` before a response only if it has read no request.
+pub(crate) fn is_http1_v3(session: &CommonState) -> bool {
+    session.alpn_protocol() == Some(HTTP1_V3)
 }
 
 /// Returns true if an inner connection is one of [`InnerProtocol::TcpToPod`].

@@ -27,6 +27,8 @@ use tokio::{
 
 use crate::telemetry::tls;
 
+use super::failure::in_own_words;
+
 /// The frame that the other side sent, once it has arrived.
 pub(crate) type ReceivedPreface = Arc<OnceLock<Bytes>>;
 
@@ -206,7 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for PrefacedStream<S> {
             let _ = this.poll_write_preface(cx)?;
         }
         if this.received.get().is_none() {
-            ready!(this.poll_read_preface(cx)).map_err(explain_alert)?;
+            ready!(this.poll_read_preface(cx)).map_err(explain_alert).map_err(in_own_words)?;
         }
         if !this.buffer.is_empty() {
             let fits = this.buffer.len().min(buf.remaining());
@@ -214,7 +216,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for PrefacedStream<S> {
             this.free_empty_buffer();
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut this.stream).poll_read(cx, buf)
+        Pin::new(&mut this.stream).poll_read(cx, buf).map_err(in_own_words)
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsStream, client, server};
 
+use super::failure::in_own_words;
 use crate::telemetry::tls;
 
 /// A TLS connection over another transport.
@@ -58,7 +59,7 @@ impl<S: Transport> AsyncRead for TlsTransport<S> {
         self.trust.check(cx)?;
         Pin::new(&mut self.stream).poll_read(cx, buf).map(|read| match read {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && self.may_omit_close_notify => Ok(()),
-            read => read,
+            read => read.map_err(in_own_words),
         })
     }
 }

@@ -51,7 +51,7 @@ async fn lenient_application(address: SocketAddr) -> Arc<Mutex<Vec<u8>>> {
 }
 
 /// Opens a connection to a sidecar of `east` with the certificate of a client in `home`. The test writes all bytes.
-async fn connect(home: &Cluster, east: &Cluster, server: &Sidecar, alpn: &[u8]) -> TlsStream<TcpStream> {
+pub async fn connect(home: &Cluster, east: &Cluster, server: &Sidecar, alpn: &[u8]) -> TlsStream<TcpStream> {
     let id: SpiffeId = format!("spiffe://{}.mesh.test/ns/bookinfo/sa/client", home.name).parse().unwrap();
     let mut roots = home.ca.trust_roots();
     east.ca.roots().iter().for_each(|root| roots.add(east.ca.trust_domain(), root.clone()));

@@ -23,7 +23,7 @@ use self::redirect::ProbeTarget;
 use super::Application;
 use crate::{
     config::probe::{Grpc, Header, Hook, HttpGet, Port, Probe, Scheme},
-    upstream::dial::Dial,
+    upstream::{dial::Dial, pool::PoolKey},
 };
 
 /// Size limit for a response of the health service, in bytes.
@@ -115,6 +115,9 @@ async fn send_get(
     user_agent: Option<&HeaderValue>,
 ) -> Result<(StatusCode, Option<String>), String> {
     let (stream, to) = connect(application, &Port::Number(target.port)).await?;
+    // An idle connection of the sidecar may hold the only worker of the application, and the kubelet would restart it.
+    let accept_queue = PoolKey::plain(Dial::external(to)).accept_queue();
+    let _asking = accept_queue.as_ref().map(|queue| queue.ask());
     let mut request = Request::get(&target.path).body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
     *request.headers_mut() = headers(get, target, to, user_agent);
     match target.scheme {

@@ -54,6 +54,7 @@ pub(super) trait AnyService {
     fn call_boxed(&self, request: Request) -> LocalBoxFuture<'static, Response>;
     fn refuse_request(&self, refusal: Refusal) -> Response;
     fn grace(&self) -> Duration;
+    fn closes_in_order(&self) -> bool;
 }
 
 impl<S: Service + 'static> AnyService for S {
@@ -67,6 +68,10 @@ impl<S: Service + 'static> AnyService for S {
 
     fn grace(&self) -> Duration {
         self.idle_grace()
+    }
+
+    fn closes_in_order(&self) -> bool {
+        self.closes_idle_in_order()
     }
 }
 
@@ -174,6 +179,10 @@ impl Service for Patched {
 
     fn idle_grace(&self) -> Duration {
         self.0.service.grace()
+    }
+
+    fn closes_idle_in_order(&self) -> bool {
+        self.0.service.closes_in_order()
     }
 
     fn head_limits(&self) -> HeadLimits {

@@ -2,18 +2,21 @@
 
 use std::{rc::Rc, time::Duration};
 
-use isthmus_http::{RequestHead, http2};
+use isthmus_http::{RequestHead, Version, http2};
 use isthmus_mesh::{name::ClusterName, request::balance::Choice};
 
 use super::{
-    Candidates, PriorityOrder, RemoteHashing, StreamOpener, TriedUpstreams,
+    Candidates, OutgoingRequest, PriorityOrder, RemoteHashing, StreamOpener, TriedUpstreams,
     order::{Turn, last_resort_timeout},
 };
 use crate::{
     clock::now,
     upstream::{
         connect::ConnectError,
-        pool::remote::{MAX_CONNECTIONS, Protocol, RemoteConnection, RemotePoolKey, SelectionContext},
+        pool::{
+            Login,
+            remote::{MAX_CONNECTIONS, Protocol, RemoteConnection, RemotePoolKey, SelectionContext},
+        },
     },
     worker::Worker,
 };
@@ -28,8 +31,9 @@ pub(super) async fn connection(
     cluster: &ClusterName,
     tried: &TriedUpstreams,
     order: &PriorityOrder<'_>,
-    head: &RequestHead,
+    request: &OutgoingRequest,
 ) -> Result<Option<Rc<RemoteConnection>>, ConnectError> {
+    let head = &*request.head;
     let Candidates { target, priority, .. } = *candidates;
     let has_path = &|| worker.shared.has_path(cluster);
     let ignores_ejections = target.is_below_min_health();
@@ -47,6 +51,10 @@ pub(super) async fn connection(
     // better than none.
     let excludes_ejected = target.policy.outlier_detection.rules.is_some() && !ignores_ejections;
     let is_allowed = |connection: &Rc<RemoteConnection>| !excludes_ejected || !connection.endpoint_stats.is_ejected();
+    // Over HTTP/2, the server's sidecar lets a login last for one request only.
+    if let Some(login) = Login::of(head, &request.exchange).filter(|_| head.version != Version::Http2) {
+        return Ok(Some(Box::pin(lookup.dedicated(login, &is_allowed)).await?).filter(is_allowed));
+    }
     let mut connection = lookup.best_connection(head).await?;
     // The pool knows only the endpoints to which it has connections. If all of those have failed this request, a new
     // connection asks the remote gateway for another endpoint. Without one, the pooled connection is still worth a try.
@@ -141,9 +149,35 @@ impl RemotePoolLookup<'_> {
         }
     }
 
+    /// Returns the connection on which the client has logged in, or opens one for its login.
+    async fn dedicated(
+        &self,
+        login: Login<'_>,
+        is_allowed: &dyn Fn(&Rc<RemoteConnection>) -> bool,
+    ) -> Result<Rc<RemoteConnection>, ConnectError> {
+        let key = self.key(Protocol::Http1);
+        let can_continue = |connection: &Rc<RemoteConnection>| {
+            let has_failed = self.tried.remote.iter().any(|stats| connection.leads_to(stats));
+            !has_failed
+                && connection.can_continue()
+                && self.context(false).accepts(connection)
+                && is_allowed(connection)
+        };
+        let connection = match login.take_remote(&key).filter(can_continue) {
+            Some(connection) => connection,
+            None => self.open_unpooled(Protocol::Http1).await?,
+        };
+        login.keep_remote(key, &connection);
+        Ok(connection)
+    }
+
     /// Opens a connection for this request alone.
     async fn single_use(&self, head: &RequestHead) -> Result<Rc<RemoteConnection>, ConnectError> {
         let protocol = if self.candidates.target.is_multiplexed(head) { Protocol::Http2 } else { Protocol::Http1 };
+        self.open_unpooled(protocol).await
+    }
+
+    async fn open_unpooled(&self, protocol: Protocol) -> Result<Rc<RemoteConnection>, ConnectError> {
         let avoid = self.tried.remote.iter().map(|stats| stats.upstream.to_string()).collect();
         Box::pin(self.opener(&self.key(protocol), avoid).with_affinity(self.candidates.hash).open_once(self.worker))
             .await

@@ -49,6 +49,12 @@ pub(super) enum DirectConnection {
     Reused,
 }
 
+impl DirectConnection {
+    pub(super) fn of(is_reused: bool) -> Self {
+        if is_reused { Self::Reused } else { Self::New }
+    }
+}
+
 /// How a stream failed to open, if the reason may be a silent path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Silence {
@@ -115,6 +121,11 @@ impl AttemptError {
         let declined = Box::new(Declined::parse(text));
         let detail = format!("declined, because {}", declined.describe());
         Err(Self { declined: Some(declined), ..Self::unsent(ResponseFlag::UpstreamOverflow, detail) })
+    }
+
+    /// A limit of the connections to the application is reached.
+    pub(crate) fn inbound_overflow(overflow: Overflow) -> Self {
+        Self { detail: overflow.describe_inbound(), ..overflow.into() }
     }
 
     pub(super) fn no_endpoint() -> Self {

@@ -279,7 +279,9 @@ impl<'a> Attempts<'a> {
         let state = self.target.state;
         // An ejected endpoint is better than none, but not than one that has merely declined.
         let is_allowed = |index: &usize| self.offers.spilling().is_none() || !self.target.is_ejected(*index);
-        let index = candidates.pick_local(tried).filter(is_allowed).ok_or_else(AttemptError::no_endpoint)?;
+        let of_login = self.hash.and_then(|_| local::endpoint_of_login(candidates, tried, self.request));
+        let picked = of_login.or_else(|| candidates.pick_local(tried));
+        let index = picked.filter(is_allowed).ok_or_else(AttemptError::no_endpoint)?;
         tried.local.push(index);
         if let Some(stats) = state.endpoint_stats.get(index) {
             self.tally.set_endpoint(stats);
@@ -304,7 +306,7 @@ impl<'a> Attempts<'a> {
         mark: &Mark,
     ) -> Attempted {
         let Self { worker, request, is_safe, .. } = *self;
-        let attempt = match RemoteAttempt::connect(worker, candidates, cluster, tried, order, &request.head).await {
+        let attempt = match RemoteAttempt::connect(worker, candidates, cluster, tried, order, request).await {
             Ok(attempt) => attempt,
             Err(error) => return ControlFlow::Continue(Err(error)),
         };

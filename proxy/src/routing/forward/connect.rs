@@ -17,6 +17,7 @@ use crate::{
         dial::Dial,
         endpoint_stats::EndpointStats,
         external::{Server, ServerAddress, open_tunnel},
+        failure::describe,
         inner_protocol::InnerProtocol,
         lifetime, local_address, own_address,
         pool::{Connected, Http2Connection, Peer, PoolKey},
@@ -126,8 +127,8 @@ impl Connecting {
                 let connecting = Box::pin(tokio::time::timeout(self.timeout, self.connect_to_server(server, protocol)));
                 let timed_out = |_| Err(io::Error::other(format!("it did not respond within {:?}", self.timeout)));
                 let connected = connecting.await.unwrap_or_else(timed_out);
-                connected
-                    .map_err(|error| format!("no connection to {}: {error}", self.endpoint.upstream_at(self.port)))?
+                let upstream = || self.endpoint.upstream_at(self.port);
+                connected.map_err(|error| format!("no connection to {}: {}", upstream(), describe(&error)))?
             }
         };
         lifetime::set_keepalive(&stream, self.settings.as_deref());

@@ -14,6 +14,7 @@ use crate::{
     telemetry::istio::{Direction, IstioMetrics, Protocol},
     upstream::{
         dial::Dial,
+        failure::describe,
         inner_protocol::InnerProtocol,
         istio::IstioHop,
         pool::{Connected, Peer},
@@ -84,7 +85,7 @@ impl Handshake<'_> {
         let stream = Dial::external(self.to).connect(shared.network()).await?;
         let stream = TlsConnector::from(config).connect(name, ReadAhead::new(stream)).await.map_err(|error| {
             metrics.count_handshake_failure(Direction::Outbound);
-            io::Error::new(error.kind(), format!("no mutual TLS with Istio's proxy: {}", tls::explain(&error)))
+            io::Error::new(error.kind(), format!("no mutual TLS with Istio's proxy: {}", describe(&error)))
         })?;
         let chain = stream.get_ref().1.peer_certificates();
         let server = tls::peer_spiffe_id(chain).ok_or_else(|| io::Error::other("Istio's proxy has no identity"))?;

@@ -2,11 +2,11 @@
 
 use std::{pin::pin, rc::Rc, time::Instant};
 
-use isthmus_http::RequestHead;
-use isthmus_mesh::{model::Endpoint, request::response_flag::is_safe};
+use isthmus_http::{RequestHead, Version};
+use isthmus_mesh::model::Endpoint;
 
 use super::{
-    Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target,
+    Candidates, Connecting, Hop, Outcome, OutgoingRequest, Target, TriedUpstreams,
     attempt_error::{AttemptError, AttemptResult, DirectConnection},
     connect::{pool_key, upstream_name},
     debug_log,
@@ -16,7 +16,11 @@ use super::{
 };
 use crate::{
     telemetry::head::authority,
-    upstream::{external::Server, inner_protocol::InnerProtocol, lifetime::max_idle, pool::Opening},
+    upstream::{
+        external::Server,
+        inner_protocol::InnerProtocol,
+        pool::{Login, Opening},
+    },
     worker::{
         Worker,
         istio::{metadata, request::for_istio},
@@ -41,6 +45,9 @@ pub(super) async fn attempt(
     let server = server_of(worker, target, endpoint, Some(&request.head));
     let is_http2 = if server.is_some() {
         speaks_http2(worker, target, &request.head)
+    } else if request.head.version != Version::Http2 && Login::concerns(&request.head, &request.exchange) {
+        // A login needs a connection of its own, whatever `h2UpgradePolicy` says.
+        false
     } else {
         target.is_multiplexed(&request.head)
     };
@@ -112,30 +119,44 @@ async fn send_http1(
     head: &RequestHead,
     mark: &Mark,
 ) -> AttemptResult {
-    let settings = target.policy.connection_pool.as_deref();
-    let pool = worker.pools.http1(pool_key(target, endpoint).with_server(server.clone()));
-    let mut idle = std::iter::from_fn(|| pool.take(max_idle(settings), is_safe(head.method.as_str())));
-    let reused = idle.find(|connection| !connection.peer.usage.is_spent(settings, false));
-    let age = if reused.is_some() { DirectConnection::Reused } else { DirectConnection::New };
-    let mut connection = match reused {
+    let key = pool_key(target, endpoint).with_server(server.clone());
+    let checkout = worker.pools.http1(key, head, &request.exchange);
+    let connection = match checkout.idle() {
         Some(connection) => connection,
         None => {
             let connecting = Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone());
-            let connected = target.pending(head, Box::pin(connecting.connect(InnerProtocol::Http1))).await?;
-            let (stream, peer) = connected.map_err(|error| AttemptError::not_connected(error.into()))?;
-            pool.connection(stream, Rc::new(peer))
+            // It is boxed, so that requests on open connections reserve no room for it.
+            let opening = Box::pin(async { checkout.open(pin!(connecting.connect(InnerProtocol::Http1))).await });
+            target.pending(head, opening).await?.map_err(|error| AttemptError::not_connected(error.into()))?
         }
     };
     let peer = Rc::clone(&connection.peer);
-    peer.usage.count(settings);
-    if peer.usage.is_spent(settings, false) {
-        connection.close_after_response();
-    }
     target.set_peer(&peer);
+    let direct = server.is_some().then_some(DirectConnection::of(connection.is_reused()));
     let fields = mark.fields(&peer, false);
-    let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
-    let direct = server.is_some().then_some(age);
+    let sending = checkout.send(connection, fields.as_slice(), fields.body_of(request));
     let sent = target.within_per_try_timeout(sending).await?;
     let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
     Ok((fields.unless_declined(response)?, peer))
+}
+
+/// Returns the endpoint at which the client of a request has logged in, if the request may go there.
+pub(super) fn endpoint_of_login(
+    candidates: &Candidates<'_>,
+    tried: &TriedUpstreams,
+    request: &OutgoingRequest,
+) -> Option<usize> {
+    let login = Login::of(&request.head, &request.exchange)?;
+    let Candidates { target, priority, .. } = *candidates;
+    let has_login = |index: &usize| {
+        let endpoint = target.state.endpoints.local.get(*index);
+        endpoint
+            .is_some_and(|endpoint| login.has_local(|key| key.leads_to(endpoint.address, &target.state.service.name)))
+    };
+    priority
+        .endpoints
+        .iter()
+        .copied()
+        .filter(has_login)
+        .find(|index| !tried.local.contains(index) && !target.is_ejected(*index))
 }

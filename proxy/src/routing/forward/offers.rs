@@ -19,7 +19,7 @@ use super::{OutgoingRequest, Target, attempt_error::AttemptError, tally::Tally};
 use crate::{
     protocol::mesh_headers::{OFFER, ORIGINAL_PROTOCOL},
     snapshot::Priorities,
-    upstream::pool::Peer,
+    upstream::pool::{Login, Peer},
 };
 
 /// The offers of one request.
@@ -135,6 +135,8 @@ fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
         && target.state.service.name.is_kubernetes()
         && request.head.method != Method::CONNECT
         && request.body.can_be_offered()
+        // Another endpoint would not know the login.
+        && !Login::concerns(&request.head, &request.exchange)
 }
 
 pub(super) fn is_remote(priority: &Priority) -> bool {

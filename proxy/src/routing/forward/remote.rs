@@ -57,12 +57,13 @@ impl<'a> RemoteAttempt<'a> {
         cluster: &'a ClusterName,
         tried: &mut TriedUpstreams,
         order: &PriorityOrder<'_>,
-        head: &RequestHead,
+        request: &OutgoingRequest,
     ) -> Result<Self, AttemptError> {
+        let head = &*request.head;
         let target = candidates.target;
         let began = Instant::now();
         let acquired = {
-            let acquiring = pin!(acquire::connection(worker, candidates, cluster, tried, order, head));
+            let acquiring = pin!(acquire::connection(worker, candidates, cluster, tried, order, request));
             tokio::select! {
                 biased;
                 acquired = target.pending(head, acquiring) => acquired?,

@@ -4,7 +4,6 @@
 use std::{io, net::SocketAddr};
 
 use isthmus_http::Transport;
-use isthmus_runtime::tls;
 use isthmus_wire::tunnel::Metadata;
 
 use super::istio;
@@ -13,6 +12,7 @@ use crate::{
     upstream::{
         application_socket,
         dial::{Dial, SourceAddress},
+        failure::describe,
         inner_protocol::InnerProtocol,
         istio::IstioHop,
         pool::Peer,
@@ -43,7 +43,7 @@ pub(crate) async fn connect_by_address(
     // The handshake is boxed, so that plaintext connections reserve no room for it.
     let connected = Box::pin(shared.connector.connect_to_workload(&workload, proxy, port)).await;
     let (stream, preface) = connected.map_err(|error| {
-        let reason = format!("no mutual TLS with the sidecar at {}: {}", workload.address, tls::explain(&error));
+        let reason = format!("no mutual TLS with the sidecar at {}: {}", workload.address, describe(&error));
         io::Error::new(error.kind(), reason)
     })?;
     let cluster = shared.config.common.cluster.to_string();

@@ -86,7 +86,7 @@ impl Resolver {
         let recent = last.clone().filter(|_| old.is_some_and(|old| age(&old) < MAX_AGE));
         let lookup = (self.look_up)(host.to_owned()).map(|found| match found {
             Ok(addresses) => Ok(addresses.into_iter().take(MAX_ADDRESSES).collect()),
-            Err(error) => last.ok_or_else(|| format!("DNS has no address for it: {error}")),
+            Err(_) => last.ok_or_else(|| "DNS has no address for it".to_owned()),
         });
         let entry = Entry { began: now, lookup: lookup.boxed().shared(), recent };
         tokio::spawn(entry.lookup.clone());

@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::{
     tls::credentials::Credentials,
-    upstream::{inner_protocol::InnerProtocol, tls_transport::TlsTransport},
+    upstream::{failure::describe, inner_protocol::InnerProtocol, tls_transport::TlsTransport},
 };
 
 /// The largest file with certificates, in bytes. All public roots have a fifth of it.
@@ -69,10 +69,7 @@ impl Originator {
                 let trust = chain.map(|chain| tls::VerifiedPeer::new(identity, chain).watch(std::time::Duration::ZERO));
                 Ok(Box::new(TlsTransport::to_server(stream, trust.unwrap_or_default(), protocol != InnerProtocol::Tcp)))
             }
-            Err(error) => {
-                let reason = tls::explain(&error).replace("unexpected error: ", "");
-                Err(io::Error::other(format!("the TLS handshake failed: {reason}")))
-            }
+            Err(error) => Err(io::Error::other(format!("the TLS handshake failed: {}", describe(&error)))),
         }
     }
 

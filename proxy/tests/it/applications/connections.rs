@@ -1,5 +1,8 @@
 //! When applications and clients close their connections, and who speaks first.
 
+mod logins;
+mod workers;
+
 use std::net::SocketAddr;
 
 use isthmus_mesh::statement::Protocol;

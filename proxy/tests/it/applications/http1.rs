@@ -40,7 +40,12 @@ impl Client {
 
     /// Returns status and body.
     pub async fn request(&mut self, method: &str, path: &str) -> Result<(String, String), End> {
-        let head = format!("{method} {path} HTTP/1.1\r\nHost: app\r\nContent-Length: 0\r\n\r\n");
+        self.request_with(method, path, "").await
+    }
+
+    /// Does the same with further lines in the head.
+    pub async fn request_with(&mut self, method: &str, path: &str, lines: &str) -> Result<(String, String), End> {
+        let head = format!("{method} {path} HTTP/1.1\r\nHost: app\r\n{lines}Content-Length: 0\r\n\r\n");
         self.out.write_all(head.as_bytes()).await.map_err(|_| End::Reset)?;
         response(&mut self.reader, method).await
     }

@@ -8,13 +8,13 @@ use std::{
 
 use isthmus_localmesh::address_plan::{ClusterAddresses, NetworkMode};
 use isthmus_mesh::{
-    model::{Endpoint, Endpoints, Resource, without_secrets},
+    model::{ConnectionPool, Endpoint, Endpoints, Resource, without_secrets},
     service_address,
     statement::{Port, Protocol},
 };
 use tokio::net::TcpStream;
 
-use super::{Cluster, Sidecar, details, endpoint, eventually, gateway::Gateway, group, resources};
+use super::{Cluster, PORT, Sidecar, details, endpoint, eventually, gateway::Gateway, group, resources};
 
 /// The ways from a client to an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ const NAMES: [&str; 2] = ["details-1", "details-2"];
 pub type Targets = BTreeMap<u16, u16>;
 
 pub struct Ways {
-    east: Cluster,
+    pub east: Cluster,
     west: Cluster,
     gateway: Gateway,
     pub servers: Vec<Sidecar>,
@@ -107,6 +107,18 @@ impl Ways {
             })
             .await;
         }
+    }
+
+    /// Gives the service a `connectionPool` in its own cluster, and waits until the sidecars there have it.
+    pub async fn set_local_pool(&self, pool: ConnectionPool) {
+        let all = with_ports(resources(&self.east, &[], vec![], vec![]), &[(PORT, Protocol::Http)]);
+        let service = all.into_iter().find_map(|resource| match resource {
+            Resource::Service(service) => Some(service),
+            _ => None,
+        });
+        let mut service = service.unwrap();
+        service.policy.connection_pool = Some(Box::new(pool));
+        self.east.fake_control.apply(&[&Resource::Service(service)], vec![]).await;
     }
 
     /// Gives the service other endpoints, or other ports of its applications, and waits until all sidecars have them.

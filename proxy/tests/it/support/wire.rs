@@ -103,6 +103,11 @@ impl<R: AsyncRead + Unpin> Reader<R> {
         Self { from, buffer: vec![], patience }
     }
 
+    /// Returns the connection, in order to write to it.
+    pub fn stream(&mut self) -> &mut R {
+        &mut self.from
+    }
+
     /// Waits for more bytes.
     async fn fill(&mut self) -> Result<(), End> {
         let reading = self.from.read_buf(&mut self.buffer);

@@ -18,7 +18,10 @@ use isthmus_wire::tunnel::Metadata;
 use super::{Handshake, no_certificate};
 use crate::{
     protocol::body_tunnel::Tunnel,
-    upstream::pool::{Http2Connection, Opening, Peer, PoolKey},
+    upstream::{
+        failure::describe,
+        pool::{Http2Connection, Opening, Peer, PoolKey},
+    },
     worker::{Worker, istio::metadata::BAGGAGE},
 };
 
@@ -75,7 +78,7 @@ async fn connection(worker: &Worker, to: SocketAddr, server: &Account) -> Result
             let handshake = Handshake { to, server: &server, server_name: "", alpn: &[b"h2"] };
             let connected = tokio::time::timeout(CONNECT_TIMEOUT, handshake.connect(&shared, &metrics)).await;
             let connected = connected.map_err(|_| format!("it did not respond within {CONNECT_TIMEOUT:?}"))?;
-            let (stream, identity) = connected.map_err(|error| error.to_string())?;
+            let (stream, identity) = connected.map_err(|error| describe(&error))?;
             let peer = Rc::new(Peer::new(None, Some(identity), Metadata::default()));
             Ok(Rc::new(Http2Connection::with_options(stream, peer, http2::Settings::Unknown, OPTIONS).await?))
         })

@@ -49,6 +49,8 @@ pub(crate) struct RemoteConnection {
     /// gets no further request, even if the path recovers.
     pub(super) path_state: Cell<PathState>,
     is_silent: Cell<bool>,
+    /// True if it belongs to a client that has logged in on it. No limit of a pool ends it then.
+    is_dedicated: Cell<bool>,
 }
 
 /// Counts an open request of a connection and of its endpoint until it is dropped.
@@ -89,6 +91,7 @@ impl RemoteConnection {
             expires_at,
             path_state: Cell::new(path_state),
             is_silent: Cell::new(is_silent),
+            is_dedicated: Cell::new(false),
         })
     }
 
@@ -112,11 +115,33 @@ impl RemoteConnection {
     ) -> Result<Response, SendError> {
         match &self.carrier {
             Carrier::Http2(connection) => connection.send(head, additional, body, exchange).await,
-            Carrier::Http1(pool) => match pool.take(MAX_IDLE, is_safe(head.method.as_str())) {
-                Some(connection) => connection.send(head, additional, body, exchange).await,
+            Carrier::Http1(pool) => match pool.take(self.max_idle(), is_safe(head.method.as_str())) {
+                Some(mut connection) => {
+                    if self.peer.speaks_http1_v3 {
+                        connection.expect_orderly_close();
+                    }
+                    connection.send(head, additional, body, exchange).await
+                }
                 None => Err(SendError::never("the connection has closed")),
             },
         }
+    }
+
+    /// Gives the connection to a client that logs in on it.
+    pub(in crate::upstream::pool) fn dedicate(&self) {
+        self.is_dedicated.set(true);
+    }
+
+    /// Returns true if a dedicated connection can take the next request of its client.
+    pub(crate) fn can_continue(&self) -> bool {
+        // No pool tells it of changes, and a path that has recovered must not end the login.
+        self.path_state.set(PathState::Up);
+        self.apply(self.path.state());
+        self.is_free() && self.is_usable()
+    }
+
+    fn max_idle(&self) -> Duration {
+        if self.is_dedicated.get() { Duration::MAX } else { MAX_IDLE }
     }
 
     /// Returns true if it can take another request now.
@@ -145,13 +170,14 @@ impl RemoteConnection {
         let is_open = match &self.carrier {
             Carrier::Http1(_) if self.active_requests.get() > 0 => true,
             Carrier::Http1(pool) => {
-                pool.remove_unusable(MAX_IDLE);
+                pool.remove_unusable(self.max_idle());
                 !pool.is_empty()
             }
             // Without credit it would hold up new requests, so it leaves its place in the pool to another one.
             Carrier::Http2(connection) => connection.is_open() && connection.has_credit(),
         };
-        let is_spent = self.peer.usage.is_spent(self.settings.as_deref(), self.active_requests.get() == 0);
+        let settings = self.settings.as_deref().filter(|_| !self.is_dedicated.get());
+        let is_spent = self.peer.usage.is_spent(settings, self.active_requests.get() == 0);
         is_open && !is_spent && self.path_state.get() < PathState::Suspect
     }
 

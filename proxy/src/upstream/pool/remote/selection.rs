@@ -41,7 +41,7 @@ pub(crate) struct SelectionContext<'a> {
 
 impl SelectionContext<'_> {
     /// Returns true if the endpoint's identity is still one of the service.
-    pub(super) fn accepts(&self, connection: &RemoteConnection) -> bool {
+    pub(crate) fn accepts(&self, connection: &RemoteConnection) -> bool {
         connection.peer.identity().is_none_or(|identity| self.identities.contains(identity))
     }
 

@@ -1,0 +1,167 @@
+//! Makes idle connections give way to a request that waits for a worker of its server.
+//!
+//! In servers such as Apache's prefork, a worker stays with its connection while that is idle. Further connections wait in
+//! the kernel's accept queue, where a client cannot see them. So a request on a new connection that takes longer than usual
+//! asks for room, and one idle connection to that server closes, whichever pool or thread has it. If the request was only
+//! slow, that costs one more connection later.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::Pin,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use isthmus_http::memory::{self, BudgetId};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, futures::Notified},
+    time::timeout,
+};
+
+/// The least time before a request asks for room a second time. The first room may have gone to a connection that this proxy
+/// does not know.
+const MIN_SECOND_WAIT: Duration = Duration::from_millis(100);
+
+/// A server, and the pod that calls it if this is a node proxy. Two pods may mean different servers by one address.
+type Key = (Option<BudgetId>, u64);
+
+static QUEUES: Mutex<BTreeMap<Key, Weak<AcceptQueue>>> = Mutex::new(BTreeMap::new());
+
+/// The requests that ask for room at one server. All threads share it.
+pub(crate) struct AcceptQueue {
+    key: Key,
+    /// Their numbers, in the order in which they have asked.
+    waiting: Mutex<BTreeSet<u64>>,
+    /// The length of `waiting`, so that the end of an ordinary request takes no lock.
+    length: AtomicUsize,
+    next_number: AtomicU64,
+    asked: Notify,
+}
+
+impl AcceptQueue {
+    /// Returns the queue of a server.
+    pub(super) fn of(server: u64) -> Arc<Self> {
+        let key = (memory::current_id(), server);
+        let mut queues = QUEUES.lock();
+        if let Some(queue) = queues.get(&key).and_then(Weak::upgrade) {
+            return queue;
+        }
+        let queue = Arc::new(Self {
+            key,
+            waiting: Mutex::default(),
+            length: AtomicUsize::new(0),
+            next_number: AtomicU64::new(0),
+            asked: Notify::new(),
+        });
+        queues.insert(key, Arc::downgrade(&queue));
+        queue
+    }
+
+    /// Waits for a step on a new connection, and asks for room once `patience` has passed.
+    pub(crate) async fn wait<T>(&self, patience: Duration, mut step: Pin<&mut dyn Future<Output = T>>) -> T {
+        if let Ok(output) = timeout(patience, &mut step).await {
+            return output;
+        }
+        let first = self.ask();
+        if let Ok(output) = timeout(patience.saturating_mul(4).max(MIN_SECOND_WAIT), &mut step).await {
+            return output;
+        }
+        // If slow requests asked without end, each new connection would close several others, and none would be reused.
+        drop(first);
+        let _second = self.ask();
+        step.await
+    }
+
+    /// Asks for room until the result is dropped, or until a connection has given way.
+    pub(crate) fn ask(&self) -> Asking<'_> {
+        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+        self.change(|waiting| waiting.insert(number));
+        self.asked.notify_waiters();
+        Asking { queue: self, number }
+    }
+
+    /// Returns true if a request asks for room. The caller must then close an idle connection.
+    pub(super) fn take_request(&self) -> bool {
+        self.change(|waiting| waiting.pop_first().is_some())
+    }
+
+    pub(super) fn has_requests(&self) -> bool {
+        self.length.load(Ordering::SeqCst) > 0
+    }
+
+    /// Repeats the open requests for room, because a connection has become idle.
+    pub(super) fn remind(&self) {
+        if self.has_requests() {
+            self.asked.notify_waiters();
+        }
+    }
+
+    /// Completes when a request asks for room after this call, or is repeated.
+    pub(super) fn next_request(&self) -> Notified<'_> {
+        self.asked.notified()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) -> bool {
+        let mut waiting = self.waiting.lock();
+        let is_changed = change(&mut waiting);
+        self.length.store(waiting.len(), Ordering::SeqCst);
+        is_changed
+    }
+}
+
+impl Drop for AcceptQueue {
+    fn drop(&mut self) {
+        let mut queues = QUEUES.lock();
+        // Another thread may have made a new queue for the server already.
+        if queues.get(&self.key).is_some_and(|queue| queue.strong_count() == 0) {
+            queues.remove(&self.key);
+        }
+    }
+}
+
+/// A request for room, which is withdrawn when it is dropped.
+pub(crate) struct Asking<'a> {
+    queue: &'a AcceptQueue,
+    number: u64,
+}
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        self.queue.change(|waiting| waiting.remove(&self.number));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::poll;
+    use tokio::time::{advance, sleep};
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_millis(50);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_asks_for_room_only_while_it_is_late_and_at_most_twice() {
+        let queue = AcceptQueue::of(1);
+        queue.wait(PATIENCE, pin!(sleep(PATIENCE / 2))).await;
+        queue.wait(PATIENCE, pin!(sleep(PATIENCE * 2))).await;
+        assert!(!queue.take_request(), "an answer withdraws the request");
+
+        let step = pin!(std::future::pending::<()>());
+        let mut waiting = pin!(queue.wait(PATIENCE, step));
+        let mut closed = 0;
+        for _ in 0..100 {
+            assert!(poll!(&mut waiting).is_pending());
+            closed += u32::from(AcceptQueue::of(1).take_request());
+            assert!(!AcceptQueue::of(2).take_request());
+            advance(PATIENCE).await;
+        }
+        assert_eq!(closed, 2);
+    }
+}

@@ -1,0 +1,102 @@
+//! The HTTP/1.1 connections to one destination that all clients of a worker share.
+
+use std::{
+    cell::Cell,
+    rc::{Rc, Weak},
+    sync::Arc,
+    time::Duration,
+};
+
+use isthmus_http::{http1, task};
+use tokio::task::JoinHandle;
+
+use super::{accept_queue::AcceptQueue, key::PoolKey, peer::Peer};
+
+/// How much longer than usual a request on a new connection may take before it counts as waiting for a worker.
+const TOLERANCE: Duration = Duration::from_millis(2);
+/// Idle connections are looked at this often within the `idleTimeout` of a `connectionPool`.
+const CHECKS_PER_TIMEOUT: u32 = 4;
+/// The shortest time between two such looks.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(super) struct SharedPool {
+    pub(super) idle: http1::Pool<Rc<Peer>>,
+    /// `None` if the destination is a sidecar, which accepts every connection at once.
+    pub(super) accept_queue: Option<Arc<AcceptQueue>>,
+    /// About the median of the time until the head of a response. `None`: there has been no response.
+    latency: Cell<Option<Duration>>,
+    /// They close idle connections.
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl SharedPool {
+    pub(super) fn new(key: &PoolKey) -> Rc<Self> {
+        let accept_queue = key.accept_queue();
+        let idle = match accept_queue.clone() {
+            Some(queue) => http1::Pool::to_server(Box::new(move || queue.remind())),
+            None => http1::Pool::default(),
+        };
+        let idle_timeout = key.settings().and_then(|settings| settings.http_idle_timeout);
+        Rc::new_cyclic(|pool| {
+            let giving_way = accept_queue.clone().map(|queue| task::spawn(give_way_on_request(pool.clone(), queue)));
+            let expiring = idle_timeout.map(|timeout| task::spawn(expire(pool.clone(), timeout)));
+            Self {
+                idle,
+                accept_queue,
+                latency: Cell::new(None),
+                tasks: giving_way.into_iter().chain(expiring).collect(),
+            }
+        })
+    }
+
+    /// Closes an idle connection for each request that asks for room.
+    pub(super) fn give_way(&self) {
+        let Some(queue) = self.accept_queue.as_ref().filter(|queue| queue.has_requests()) else { return };
+        // Closing a connection that the server has closed already would free no worker.
+        self.idle.remove_unusable(Duration::MAX);
+        while !self.idle.is_empty() && queue.take_request() {
+            self.idle.close_oldest();
+        }
+    }
+
+    /// Returns the time after which a request on a new connection may be waiting for a worker.
+    pub(super) fn patience(&self) -> Duration {
+        self.latency.get().unwrap_or_default() + TOLERANCE
+    }
+
+    /// Moves the usual latency a step towards that of a response.
+    pub(super) fn record_latency(&self, latency: Duration, is_on_new_connection: bool) {
+        let Some(usual) = self.latency.get() else { return self.latency.set(Some(latency)) };
+        // Such a time may include a wait in the accept queue.
+        if is_on_new_connection && latency > self.patience() {
+            return;
+        }
+        self.latency.set(Some(latency.clamp(usual * 3 / 4, usual * 4 / 3 + TOLERANCE / 16)));
+    }
+}
+
+impl Drop for SharedPool {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// Gives way whenever a request asks for room, or a connection becomes idle while one does.
+async fn give_way_on_request(pool: Weak<SharedPool>, queue: Arc<AcceptQueue>) {
+    loop {
+        let next_request = queue.next_request();
+        if let Some(pool) = pool.upgrade() {
+            pool.give_way();
+        }
+        next_request.await;
+    }
+}
+
+/// Closes the connections that have been idle for `timeout`.
+async fn expire(pool: Weak<SharedPool>, timeout: Duration) {
+    loop {
+        tokio::time::sleep((timeout / CHECKS_PER_TIMEOUT).max(MIN_CHECK_INTERVAL)).await;
+        let Some(pool) = pool.upgrade() else { return };
+        pool.idle.remove_unusable(timeout);
+    }
+}
