@@ -12,7 +12,9 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 
 @contextlib.contextmanager
 def entered(name: str) -> Iterator[None]:
-    """Moves this thread into the namespace. Nothing may be awaited meanwhile, because other tasks would run there too."""
+    """Moves this thread into the namespace with this name, or with this absolute path.
+
+    Nothing may be awaited meanwhile, because other tasks would run there too."""
     with Path("/proc/thread-self/ns/net").open() as own, Path("/run/netns", name).open() as other:
         enter(other.fileno())
         try:

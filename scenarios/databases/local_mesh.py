@@ -59,8 +59,8 @@ class Program(NamedTuple):
 
 
 class Mesh:
-    def __init__(self, binary: Path) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="databases-"))
+    def __init__(self, binary: Path, suite: str) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix=f"{suite}-"))
         (self.folder / "isthmus").symlink_to(binary)
         self.environment = {"ISTHMUS_STATE_DIR": str(self.folder / "mesh"), "PATH": f"{self.folder}:{os.environ['PATH']}"}
         self.programs: list[Program] = []
@@ -84,9 +84,11 @@ class Mesh:
         for cluster in CLUSTERS:
             self.write(f"mesh/clusters/{cluster}/config/{one['kind']}-{one['metadata']['name']}.yaml", json.dumps(one))
 
-    def start(self, cluster: str, name: str, command: Sequence[object], ports: Sequence[int] = ()) -> Program:
+    def start(
+        self, cluster: str, name: str, command: Sequence[object], ports: Sequence[int] = (), protocol: str = "tcp"
+    ) -> Program:
         """Starts a program, and exports its ports."""
-        options = ["--export", *(f"--port={port}/tcp" for port in ports)] if ports else []
+        options = ["--export", *(f"--port={port}/{protocol}" for port in ports)] if ports else []
         words = ["isthmus", "run", "--cluster", cluster, "--name", name, *options, "--", *map(str, command)]
         output = self.folder / f"{name}-{cluster}-{len(self.programs)}.out"
         environment = os.environ | self.environment
@@ -101,9 +103,9 @@ class Mesh:
 
 
 @contextlib.contextmanager
-def local_mesh(binary: Path) -> Iterator[Mesh]:
+def local_mesh(binary: Path, suite: str = "databases") -> Iterator[Mesh]:
     """Provides a mesh that is not started yet, and stops it afterwards. Its files stay after a failure."""
-    mesh = Mesh(binary)
+    mesh = Mesh(binary, suite)
     try:
         yield mesh
     except Failed as failure:
