@@ -64,6 +64,8 @@ class History:
     # The lengths of the transfers that have outlived their fault, and what has happened to the other transfers.
     whole_transfers: list[int] = field(default_factory=list)
     broken_transfers: list[str] = field(default_factory=list)
+    # What the second team or a full disk has done to the first team.
+    harms: list[str] = field(default_factory=list)
     # The services whose calls must stay in the cluster of their client, and those with one writer.
     resident: set[str] = field(default_factory=set)
     single_active: set[str] = field(default_factory=set)
@@ -72,7 +74,7 @@ class History:
         checks = [self.second_writers, self.repetitions, self.false_confirmations, self.late_writes, self.calls_abroad]
         checks.append(self.unnamed_failures)
         cut = [f"{self.describe(number)} was cut, and looked complete" for number in self.cut_streams]
-        return [violation for check in checks for violation in check()] + cut + self.broken_transfers
+        return self.harms + [violation for check in checks for violation in check()] + cut + self.broken_transfers
 
     def describe(self, number: int) -> str:
         call = self.calls[number]

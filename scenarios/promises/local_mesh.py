@@ -21,7 +21,13 @@ API_VERSIONS = {
     "Service": "v1",
     "ServiceExport": "multicluster.x-k8s.io/v1alpha1",
     "FailoverPolicy": "isthmus.dev/v1alpha1",
-    "AuthorizationPolicy": "security.istio.io/v1",
+    "RateLimit": "isthmus.dev/v1alpha1",
+    **dict.fromkeys(["AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication"], "security.istio.io/v1"),
+    **dict.fromkeys(["Gateway", "VirtualService", "DestinationRule", "ServiceEntry", "Sidecar"], "networking.istio.io/v1"),
+    "EnvoyFilter": "networking.istio.io/v1alpha3",
+    **dict.fromkeys(["TrafficExtension", "WasmPlugin"], "extensions.istio.io/v1alpha1"),
+    "Telemetry": "telemetry.istio.io/v1",
+    "HTTPRoute": "gateway.networking.k8s.io/v1",
 }
 
 Json = dict[str, Any]
@@ -31,10 +37,14 @@ class Failed(Exception):
     """The mesh has not done what the manual says."""
 
 
-async def eventually(what: str, attempt: Callable[[], Awaitable[object]]) -> None:
+def manifest(kind: str, name: str, spec: Json, namespace: str = NAMESPACE) -> Json:
+    return {"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": {"name": name, "namespace": namespace}, "spec": spec}
+
+
+async def eventually(what: str, attempt: Callable[[], Awaitable[object]], seconds: float = PATIENCE) -> None:
     """Repeats an attempt until it neither fails nor returns False."""
     reason = "it does not hold"
-    deadline = asyncio.get_running_loop().time() + PATIENCE
+    deadline = asyncio.get_running_loop().time() + seconds
     while asyncio.get_running_loop().time() < deadline:
         try:
             if await attempt() is not False:
@@ -42,7 +52,7 @@ async def eventually(what: str, attempt: Callable[[], Awaitable[object]]) -> Non
         except Failed as failure:
             reason = str(failure)
         await asyncio.sleep(0.5)
-    raise Failed(f"not within {PATIENCE} s: {what}: {reason}")
+    raise Failed(f"not within {seconds} s: {what}: {reason}")
 
 
 class Mesh:
@@ -80,17 +90,25 @@ class Mesh:
         options = ["--first-number", str(first_number), "--gateways", str(len(self.gateways))]
         if self.emulates_wan:
             options += ["--emulate-wan", "--seed", str(seed)]
-        await self.isthmus("up", "--detach", "--no-ingress", *options)
+        await self.isthmus("up", "--detach", *options)
         clusters = json.loads((self.folder / "mesh.json").read_text())["plan"]["clusters"]
         self.plan = {cluster["name"]: cluster for cluster in clusters}
+        # The demo's Gateway serves every host in every cluster, so no ingress would ever be the last one of a host.
+        self.remove(CLUSTERS, "bookinfo-gateway")
 
     def workload(self, cluster: str, app: str) -> Json:
         workloads: list[Json] = self.plan[cluster]["workloads"]
         return next(workload for workload in workloads if workload["labels"]["app"] == app)
 
+    def network(self, cluster: str) -> str:
+        """Returns the first two octets of the cluster's addresses."""
+        return f"{241 if self.emulates_wan else 127}.{self.plan[cluster]['number']}"
+
     def address(self, cluster: str, app: str) -> str:
-        first_octet = 241 if self.emulates_wan else 127
-        return f"{first_octet}.{self.plan[cluster]['number']}.{10 + self.workload(cluster, app)['index']}.1"
+        return f"{self.network(cluster)}.{10 + self.workload(cluster, app)['index']}.1"
+
+    def ingress(self, cluster: str) -> str:
+        return f"{self.network(cluster)}.80.1"
 
     def sidecar(self, cluster: str, app: str) -> str:
         return f"{self.workload(cluster, app)['name']}.sidecar"
@@ -104,20 +122,21 @@ class Mesh:
         return self.folder.joinpath("clusters", cluster, *parts)
 
     def apply(self, clusters: Iterable[str], kind: str, name: str, spec: Json) -> None:
-        manifest = {
-            "apiVersion": API_VERSIONS[kind],
-            "kind": kind,
-            "metadata": {"name": name, "namespace": NAMESPACE},
-            "spec": spec,
-        }
-        for cluster in clusters:
-            unfinished = self.path(cluster, "config", f"{kind}-{name}.new")
-            unfinished.write_text(json.dumps(manifest))
-            unfinished.rename(unfinished.with_suffix(".yaml"))
+        self.write(clusters, f"{kind}-{name}", [manifest(kind, name, spec)])
 
     def delete(self, clusters: Iterable[str], kind: str, name: str) -> None:
+        self.remove(clusters, f"{kind}-{name}")
+
+    def write(self, clusters: Iterable[str], file: str, manifests: list[Json]) -> None:
+        text = "\n---\n".join(map(json.dumps, manifests))
         for cluster in clusters:
-            self.path(cluster, "config", f"{kind}-{name}.yaml").unlink(missing_ok=True)
+            unfinished = self.path(cluster, "config", f"{file}.new")
+            unfinished.write_text(text)
+            unfinished.rename(unfinished.with_suffix(".yaml"))
+
+    def remove(self, clusters: Iterable[str], file: str) -> None:
+        for cluster in clusters:
+            self.path(cluster, "config", f"{file}.yaml").unlink(missing_ok=True)
 
     async def pause(self, cluster: str, names: list[str], seconds: float) -> None:
         status = json.loads(await self.isthmus("status", "-o", "json"))

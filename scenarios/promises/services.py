@@ -6,7 +6,7 @@ import random
 import socket
 import struct
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from history import Call, Delivery, History
 from local_mesh import CLUSTERS, EAST, NAMESPACE, Json, Mesh
@@ -15,6 +15,8 @@ Reader = asyncio.StreamReader
 Writer = asyncio.StreamWriter
 BROKEN = (OSError, EOFError, TimeoutError)
 DNS_PORT = 15053
+INGRESS_PORT = 8080
+INGRESS_HEALTH_PORT = 15021
 
 
 class Service:
@@ -74,7 +76,7 @@ class Service:
         self.history.calls.append(call)
         with contextlib.suppress(*BROKEN):
             async with asyncio.timeout(patience):
-                reader, writer = await asyncio.open_connection(await self.resolve(cluster), self.port)
+                reader, writer = await self.connect(cluster)
                 call.has_entered = True
                 with contextlib.closing(writer):
                     call.server = await self.ask(number, reader, writer)
@@ -85,6 +87,9 @@ class Service:
         while True:
             await self.call(cluster, self.patience)
             await asyncio.sleep(0.5)
+
+    async def connect(self, cluster: str) -> tuple[Reader, Writer]:
+        return await asyncio.open_connection(await self.resolve(cluster), self.port)
 
     async def resolve(self, cluster: str) -> str:
         name = b"".join(bytes([len(label)]) + label.encode() for label in self.host.split("."))
@@ -121,6 +126,34 @@ class HttpService(Service):
         writer.write(f"POST / HTTP/1.1\r\nhost: {self.host}\r\ncontent-length: 8\r\n\r\n{number:08}".encode())
         head = await reader.readuntil(b"\r\n\r\n")
         return (await reader.readuntil()).decode().strip() if head.startswith(b"HTTP/1.1 200") else None
+
+
+class PublicService(HttpService):
+    """A service whose clients are outside the mesh, and call the ingress of their cluster."""
+
+    def __init__(self, mesh: Mesh, history: History, name: str, port: int) -> None:
+        super().__init__(mesh, history, name, port)
+        self.destination = self.host
+        self.host = f"{name}.{NAMESPACE}.test"
+
+    def publish(self, clusters: Sequence[str] = CLUSTERS) -> None:
+        server = {"port": {"number": 80, "name": "http", "protocol": "HTTP"}, "hosts": [self.host]}
+        self.mesh.apply(clusters, "Gateway", self.name, {"selector": {"istio": "ingressgateway"}, "servers": [server]})
+        rule = {"route": [{"destination": {"host": self.destination, "port": {"number": self.port}}}]}
+        self.mesh.apply(clusters, "VirtualService", self.name, {"hosts": [self.host], "gateways": [self.name], "http": [rule]})
+
+    async def connect(self, cluster: str) -> tuple[Reader, Writer]:
+        return await asyncio.open_connection(self.mesh.ingress(cluster), INGRESS_PORT)
+
+    async def passes_health_check(self, cluster: str) -> bool:
+        """Returns whether a load balancer would send this host's clients to the cluster."""
+        with contextlib.suppress(*BROKEN):
+            async with asyncio.timeout(10):
+                reader, writer = await asyncio.open_connection(self.mesh.ingress(cluster), INGRESS_HEALTH_PORT)
+                with contextlib.closing(writer):
+                    writer.write(f"GET /healthz/serving?host={self.host} HTTP/1.1\r\nhost: balancer\r\n\r\n".encode())
+                    return (await reader.readuntil()).startswith(b"HTTP/1.1 200")
+        return False
 
 
 class StreamService(Service):
