@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use isthmus_config::compile::ServiceFailover;
+use isthmus_config::{compile::ServiceFailover, readiness::internal::has_same_objects};
 use isthmus_mesh::{
     failover::tiers::TierList,
     model::{Endpoints, Resource},
@@ -58,7 +58,8 @@ pub(super) fn between(old: &RehearsalInputs, new: &RehearsalInputs) -> Option<Ch
     }
     services.extend(new.failover.changes_since(&old.failover, has_same_order).map(|(service, _)| service.clone()));
     services.extend(with_other_exporters(&old.remote, &new.remote));
-    (has_other_pods || !services.is_empty()).then_some(Changes::Of(services))
+    let has_other_objects = !has_same_objects(&old.configuration, &new.configuration);
+    (has_other_pods || has_other_objects || !services.is_empty()).then_some(Changes::Of(services))
 }
 
 fn is_equivalent(old: &Arc<Resource>, new: &Arc<Resource>) -> bool {

@@ -1,16 +1,16 @@
 //! The digests of everything that the answers of this cluster depend on. Policies may hold secrets, so the digests have a
 //! key that never leaves the process. After a restart or an upgrade, other clusters therefore ask everything again.
+//!
+//! Nothing is listed here by hand. The needs of a service are digested themselves, and so are the parts of the
+//! configuration from which an admission is computed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher as _, RandomState},
 };
 
-use isthmus_mesh::{
-    model::{Resource, Sidecars, filter::Filters, ingress, istio, security::Security},
-    name::ServiceName,
-    persistent_map::PersistentMap,
-};
+use isthmus_config::readiness::internal::{policy_part, service_part};
+use isthmus_mesh::{name::ServiceName, persistent_map::PersistentMap};
 use serde::Serialize;
 
 use super::changes::Changes;
@@ -104,9 +104,7 @@ impl Reviser {
 
 fn digest(inputs: &RehearsalInputs, service: &ServiceName, key: &RandomState) -> u64 {
     key.hash_one((
-        json(&inputs.resource(&format!("service/{service}"))),
-        json(&inputs.resource(&format!("unmeshed/{service}"))),
-        endpoints(inputs, service),
+        json(&service_part(&inputs.configuration, service)),
         inputs.needs(service),
         // A cluster that asked before its export had arrived here was refused, and must ask again.
         Vec::from_iter(inputs.exporters(service)),
@@ -114,27 +112,7 @@ fn digest(inputs: &RehearsalInputs, service: &ServiceName, key: &RandomState) ->
 }
 
 fn policies(inputs: &RehearsalInputs, namespace: Option<&str>) -> Vec<u8> {
-    let keys = [
-        Security::key(namespace),
-        Filters::key(namespace),
-        Sidecars::key(namespace),
-        istio::Settings::KEY.into(),
-        ingress::Settings::KEY.into(),
-    ];
-    let resources = keys.map(|key| inputs.resource(&key));
-    [json(&resources), json(&inputs.configuration.missing_authorizers(namespace))].concat()
-}
-
-/// Leaves out the numbers of pods in other clusters. Otherwise one new pod would change the revision of every exporter.
-fn endpoints(inputs: &RehearsalInputs, service: &ServiceName) -> Vec<u8> {
-    match inputs.resource(&format!("endpoints/{service}")) {
-        // A cluster without pods answers for pods like those of the others.
-        Some(Resource::Endpoints(endpoints)) if endpoints.local.is_empty() => {
-            json(&BTreeSet::from_iter(endpoints.remote.values().flatten().map(|group| &group.labels)))
-        }
-        Some(Resource::Endpoints(endpoints)) => json(&endpoints.local),
-        _ => vec![],
-    }
+    json(&policy_part(&inputs.configuration, namespace))
 }
 
 fn json(value: &impl Serialize) -> Vec<u8> {

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The format of the stored needs.
-const DISK_VERSION: u32 = 1;
+pub(super) const DISK_VERSION: u32 = 1;
 /// How often the inputs are read, and the shortest pause between two passes.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a pass is this many times as long as the pass, so that steady changes take a twentieth of a core.

@@ -13,7 +13,8 @@ use super::{
     handle::Handle,
     peer::{Announcement, Peer},
     protocol::{Content, Query, Request, Response},
-    rehearser::Rehearser,
+    rehearser::{Rehearser, StoredNeeds},
+    task::DISK_VERSION,
 };
 
 const NO_ADMIN: &str = "action: DENY, rules: [{to: [{operation: {paths: [/admin]}}]}]";
@@ -109,6 +110,42 @@ fn the_protections_of_a_cluster_outlast_its_pods_its_loss_a_withdrawn_export_and
     fleet.run();
     assert_eq!(fleet.cluster("west").findings(Severity::Unprotected), "");
     assert!(fleet.cluster("west").rehearser.unsaved_needs().unwrap().is_empty());
+}
+
+#[test]
+fn the_needs_that_release_0_5_stored_are_read_whole_and_written_alike() {
+    let file = include_bytes!("../../tests/formats/needs.json");
+    let stored: StoredNeeds = isthmus_runtime::disk::parse_versioned("needs.json", DISK_VERSION, file).unwrap();
+    assert!(stored.values().flatten().all(|needs| needs.has_pods && needs.service.to_string() == "bookinfo/reviews"));
+    let golden: serde_json::Value = serde_json::from_slice(file).unwrap();
+    assert_eq!(serde_json::to_value(&stored).unwrap(), golden["body"]);
+}
+
+#[test]
+fn an_answer_that_changes_gets_a_new_revision() {
+    let mut fleet = shop();
+    for name in ["alpha", "omega"] {
+        fleet.cluster(name).serve("orders");
+    }
+    fleet.cluster("alpha").label_pods("version", "v1");
+    fleet.cluster("east").label_pods("version", "v2");
+    fleet.cluster("omega").label_pods("version", "v1");
+    fleet.cluster("west").pods = Default::default();
+    let denial = "selector: {matchLabels: {version: v2}}, action: DENY, rules: [{}]";
+    fleet.cluster("west").apply("security.istio.io/v1", "AuthorizationPolicy", "no-v2", denial);
+    let is_of_till = |query: &Query| matches!(query, Query::Admission(one) if one.caller.service_account() == "till");
+    let request = Request::Queries(vec![queries(fleet.run().requests).find(is_of_till).unwrap()]);
+    let ask = |fleet: &mut Fleet| match fleet.cluster("west").respond("north", &request) {
+        Some(Response::Replies { mut replies, .. }) => replies.remove(0),
+        _ => panic!("west does not answer"),
+    };
+    let before = ask(&mut fleet);
+    // West answers for pods like those of the first other cluster. The labels of all clusters together stay the same.
+    fleet.cluster("alpha").label_pods("version", "v2");
+    fleet.run();
+    let after = ask(&mut fleet);
+    assert_ne!(before.content, after.content);
+    assert_ne!(before.revision, after.revision);
 }
 
 #[test]

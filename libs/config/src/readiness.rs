@@ -17,6 +17,7 @@
 //! | `clauses`, `policies`, `tokens`, `filters` | AuthorizationPolicies, JWT rules and filters in a form that can be compared |
 //! | `guards`, `visitors` | the protections of a port or a public host, and what a standby lacks of them |
 //! | `destination`, `routes` | where the routes of a caller lead a call |
+//! | `excerpt` | the part of the configuration from which the second question is answered |
 //! | `answer`, `admission`, `probe` | the second question: its messages, its answer, and the findings |
 //! | `rehearsal` | the findings and probes for the calls of local workloads |
 //! | `usage`, `needs`, `standby` | the first question: how a call is routed today, the answer, and the findings |
@@ -27,9 +28,12 @@ mod clauses;
 mod configuration;
 mod destination;
 mod digest;
+mod excerpt;
 mod fault;
 mod filters;
 mod guards;
+#[doc(hidden)]
+pub mod internal;
 mod needs;
 mod pods;
 mod policies;

@@ -128,6 +128,14 @@ impl Cluster {
         self
     }
 
+    pub(super) fn label_pods(&mut self, name: &str, value: &str) {
+        for (id, pod) in self.pods.clone().iter() {
+            let mut pod = RegisteredWorkload::clone(pod);
+            pod.labels.insert(name.into(), value.into());
+            self.pods.insert(id.clone(), Arc::new(pod));
+        }
+    }
+
     pub(super) fn remember(&mut self, app: &str, callees: &[&str]) -> &mut Self {
         let call = |callee: &&str| {
             let mut call = Call::new(format!("{callee}.shop.svc.clusterset.local"), 80);

@@ -16,9 +16,10 @@ use isthmus_mesh::{
 
 use super::{
     answer::{Answer, Cause, Demands, Outcome, Question, Refusal},
-    configuration::Configuration,
+    configuration::{Configuration, Labels},
     destination::{Destination, is_opaque, place_of},
     digest::VERSION,
+    excerpt::Excerpt,
     fault::object_of,
     filters::{GuardingFilter, Reach, Request},
     pods::Pods,
@@ -32,34 +33,33 @@ const MAX_METHODS: usize = 16;
 /// The most bytes of the clauses for all methods together.
 const MAX_CLAUSE_BYTES: usize = 2 << 10;
 
-impl Configuration {
-    /// Says whether the local pods would admit a call. The caller of this function decides who may ask.
-    #[must_use]
-    pub fn answer(&self, question: &Question) -> Answer {
-        let accepted = self.accepted.of_service(&question.service).map(Into::into);
+impl Excerpt {
+    fn answer(&self, question: &Question) -> Answer {
+        let configuration = &self.configuration;
+        let accepted = self.accepted.as_deref().map(Into::into);
         let mut answer = Answer { version: VERSION, accepted, ..Answer::default() };
         let cut = Answer { is_cut: true, ..answer.clone() };
         if question.methods.len() > MAX_METHODS {
             return cut;
         }
-        let Some(known) = self.view.service(&question.service) else { return answer };
+        let Some(known) = configuration.view.service(&question.service) else { return answer };
         let host = question.service.cluster_host();
         let is_http = !question.is_tcp && !is_opaque(&known.service, question.port);
         let all = self.reached_pods(&known, question);
         let proxies = all.iter().map(|pods| pods.usable).sum();
         for pods in &all {
             answer.is_assumed = pods.is_assumed();
-            let applied = self.applied(pods, question.port);
+            let applied = configuration.applied(pods, question.port);
             for method in methods(&question.methods) {
                 let request =
                     Request { caller: Some(&question.caller), method, ..Request::inbound(pods, &host, question.port) };
-                let filters = if is_http { request.filters(self) } else { vec![] };
+                let filters = if is_http { request.filters(configuration) } else { vec![] };
                 // A limit for all requests does not depend on the caller, so the standby reports it itself.
                 answer
                     .limits
                     .extend(request.limits(&filters, proxies).into_iter().filter(|one| one.reach != Reach::All));
                 let arrival =
-                    Arrival { configuration: self, question, request, applied: &applied, filters: &filters, is_http };
+                    Arrival { excerpt: self, question, request, applied: &applied, filters: &filters, is_http };
                 answer.outcomes.entry(method.into()).or_default().insert(arrival.outcome());
             }
         }
@@ -67,17 +67,24 @@ impl Configuration {
     }
 
     fn reached_pods(&self, known: &KnownService, question: &Question) -> Vec<Pods> {
+        let configuration = &self.configuration;
         let Question { service, port, labels, .. } = question;
         if known.local.is_empty() {
-            let groups = known.remote().values().flatten().take(1);
-            return groups
-                .map(|one| Pods::assumed(service.clone(), String::new(), one.labels.clone(), [].into()))
-                .collect();
+            let assumed = |labels: &Labels| Pods::assumed(service.clone(), String::new(), labels.clone(), [].into());
+            return self.assumed_labels.iter().map(assumed).collect();
         }
-        let is_local = self.is_local(question);
+        let is_local = configuration.is_local(question);
         let reached =
             known.local.iter().filter(|one| one.targets.contains_key(port) && (is_local || one.has_sidecar()));
-        self.pods(service, reached.filter(|one| place_of(one, &self.cluster).has_labels(labels)))
+        configuration.pods(service, reached.filter(|one| place_of(one, &configuration.cluster).has_labels(labels)))
+    }
+}
+
+impl Configuration {
+    /// Says whether the local pods would admit a call. The caller of this function decides who may ask.
+    #[must_use]
+    pub fn answer(&self, question: &Question) -> Answer {
+        self.excerpt(&question.service).answer(question)
     }
 
     fn is_local(&self, question: &Question) -> bool {
@@ -120,12 +127,9 @@ impl Configuration {
                 _ => None,
             }));
         }
-        all.into_iter().filter(|one| self.is_missing(one)).map(|one| one.address().0).collect()
-    }
-
-    /// Returns true if an authorizer in the mesh has no endpoint, and requests fail without it.
-    fn is_missing(&self, authorizer: &Authorizer) -> bool {
-        authorizer.status_on_error().is_some() && self.without_endpoints(authorizer.address().0).is_some()
+        // An authorizer that fails open is not missed.
+        let needed = all.into_iter().filter(|one| one.status_on_error().is_some()).map(|one| one.address().0);
+        needed.filter(|host| self.without_endpoints(host).is_some()).collect()
     }
 }
 
@@ -136,7 +140,7 @@ fn conditions(policy: &AuthorizationPolicy) -> impl Iterator<Item = &Condition> 
 /// The requests of one method at one group of pods.
 #[derive(Clone, Copy)]
 struct Arrival<'a> {
-    configuration: &'a Configuration,
+    excerpt: &'a Excerpt,
     question: &'a Question,
     request: Request<'a>,
     applied: &'a Applied<'a>,
@@ -145,12 +149,16 @@ struct Arrival<'a> {
 }
 
 impl<'a> Arrival<'a> {
+    fn configuration(&self) -> &'a Configuration {
+        &self.excerpt.configuration
+    }
+
     fn port(&self) -> u16 {
         self.request.pods.target(self.question.port)
     }
 
     fn has_identity(&self) -> bool {
-        !self.configuration.is_local(self.question) || self.applied.mtls(Some(self.port())).mode != MtlsMode::Disable
+        !self.configuration().is_local(self.question) || self.applied.mtls(Some(self.port())).mode != MtlsMode::Disable
     }
 
     fn outcome(&self) -> Outcome {
@@ -161,13 +169,13 @@ impl<'a> Arrival<'a> {
         let pods = self.request.pods;
         let required = self.applied.jwt_rules(Some(self.port())).find(|rule| rule.required && self.is_http);
         let required = required
-            .map(|rule| self.configuration.authentication(&rule.issuer, pods.service.namespace(), &pods.labels));
+            .map(|rule| self.configuration().authentication(&rule.issuer, pods.service.namespace(), &pods.labels));
         let is_guarded = self.filters.iter().any(|filter| GuardingFilter::new(filter).is_some());
         if residual.is_allowed() && required.is_none() && !is_guarded {
             return Outcome::Yes;
         }
         let policies =
-            Policies::new(&residual, MAX_CLAUSE_BYTES / self.question.methods.len().max(1), self.configuration);
+            Policies::new(&residual, MAX_CLAUSE_BYTES / self.question.methods.len().max(1), self.configuration());
         let token = required.or_else(|| policies.demanding_token().cloned());
         let refusal = residual.custom.iter().find_map(|rule| self.without_provider(rule));
         Outcome::Depends(Box::new(Demands { policies, token, refusal }))
@@ -184,7 +192,7 @@ impl<'a> Arrival<'a> {
         for filter in self.filters.iter().filter(|filter| !has_switch && self.request.is_certain(filter)) {
             if let FilterAction::Authorize(own) = &filter.action
                 && own.enabled_by.is_none()
-                && self.configuration.is_missing(&own.authorizer)
+                && self.excerpt.is_missing(&own.authorizer)
             {
                 return Some(Refusal { cause: Cause::NoAuthorizer, object: object_of(&filter.origin) });
             }
@@ -196,14 +204,15 @@ impl<'a> Arrival<'a> {
         let cause = match self.applied.settings().authorizers.get(rule.policy.provider()?) {
             None => Cause::NoProvider,
             Some(Authorizer::Http(_)) if !self.is_http => return None,
-            Some(authorizer) => self.configuration.is_missing(authorizer).then_some(Cause::NoAuthorizer)?,
+            Some(authorizer) => self.excerpt.is_missing(authorizer).then_some(Cause::NoAuthorizer)?,
         };
         Some(Refusal { cause, object: policies::name(&[rule.policy]) })
     }
 
     /// Evaluates the policies for the call as the proxy would see it, but takes some more attributes as unknown.
     fn evaluate(&self, is_hidden: fn(&Attribute) -> bool) -> Residual<'a> {
-        let Self { configuration, question, request, .. } = self;
+        let Self { question, request, .. } = self;
+        let configuration = self.configuration();
         let is_remote = !configuration.is_local(question);
         let is_ingress = is_own_ingress(&configuration.view.ingress_settings(), &question.caller);
         let names_client = is_ingress && self.is_http;
@@ -254,7 +263,7 @@ impl<'a> Arrival<'a> {
             Cause::NoIdentity
         } else if is_allow && named.any(is_elsewhere) && hinges_on(Attribute::is_from_certificate) {
             Cause::TrustDomain
-        } else if !self.configuration.is_local(self.question) && hinges_on(Attribute::is_caller_address) {
+        } else if !self.configuration().is_local(self.question) && hinges_on(Attribute::is_caller_address) {
             Cause::Address
         } else if hinges_on(Attribute::is_from_token) {
             Cause::NoTokenRule

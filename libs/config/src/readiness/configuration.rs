@@ -11,18 +11,31 @@ use isthmus_mesh::{
     readiness::Caller,
     request::{authorization::TrustDomains, external_hosts::ExternalHosts},
 };
+use serde::Serialize;
 
 use super::published::{self, GatewayHost, Published};
 use crate::{
     compile::{AcceptedLosses, Compilation, FailoverByService, Files, Resources, WorkloadSet},
     explain::{KnownService, ProxyView},
-    resource::{Body, Object, istio::security::SecuritySpec},
+    resource::{Body, istio::security::SecuritySpec},
 };
 
 pub(super) type Labels = BTreeMap<String, String>;
 
 /// The indexes of ServiceEntries, by the namespace and the Sidecar object of the proxies that see them.
 type EntryIndexes = BTreeMap<(String, String), Arc<OnceLock<ExternalHosts>>>;
+
+/// The RequestAuthentications by issuer and namespace.
+type Authentications = BTreeMap<String, BTreeMap<String, BTreeSet<Authentication>>>;
+
+/// One issuer of a RequestAuthentication.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Authentication {
+    issuer: String,
+    namespace: String,
+    name: String,
+    selector: Labels,
+}
 
 /// The configuration of the local cluster at one moment. It shares its content with the compilation.
 pub struct Configuration {
@@ -33,13 +46,12 @@ pub struct Configuration {
     pub(super) accepted: AcceptedLosses,
     /// The view of a proxy that has no routes and no Sidecar object of its own.
     pub(super) view: ProxyView,
-    files: Arc<Files>,
+    pub(super) files: Arc<Files>,
     workloads: WorkloadSet,
     entries: Mutex<EntryIndexes>,
     published: OnceLock<Published>,
     ambient_pods: OnceLock<BTreeSet<EndpointId>>,
-    /// The RequestAuthentications by issuer.
-    authentications: OnceLock<BTreeMap<String, Vec<Arc<Object>>>>,
+    authentications: OnceLock<Authentications>,
 }
 
 impl Configuration {
@@ -62,6 +74,31 @@ impl Configuration {
             ambient_pods: OnceLock::new(),
             authentications: OnceLock::new(),
         })
+    }
+
+    /// Returns a configuration that has nothing but its arguments.
+    pub(super) fn of_parts(
+        cluster: ClusterName,
+        mesh: MeshDomain,
+        resources: Vec<Arc<Resource>>,
+        ambient_pods: BTreeSet<EndpointId>,
+        authentications: Vec<Authentication>,
+    ) -> Self {
+        let resources: Resources = resources.into_iter().map(|one| (Arc::from(one.key()), one)).collect();
+        Self {
+            cluster,
+            mesh,
+            view: ProxyView::sharing(Proxy::default(), resources.clone()),
+            resources,
+            failover: FailoverByService::default(),
+            accepted: AcceptedLosses::default(),
+            files: Arc::default(),
+            workloads: WorkloadSet::default(),
+            entries: Mutex::default(),
+            published: OnceLock::new(),
+            ambient_pods: ambient_pods.into(),
+            authentications: index(authentications).into(),
+        }
     }
 
     /// Returns what the proxy of a local workload knows.
@@ -123,27 +160,46 @@ impl Configuration {
 
     /// Names the RequestAuthentication that gives a workload an issuer. Compiled JWT rules do not have their origin.
     pub(super) fn authentication(&self, issuer: &str, namespace: &str, labels: &Labels) -> String {
-        let selects = |object: &&Arc<Object>| {
-            let Body::Security(SecuritySpec::Request(spec)) = &object.body else { return false };
-            spec.selector.match_labels.iter().all(|(name, value)| labels.get(name) == Some(value))
-        };
-        let all = self.authentications.get_or_init(|| authentications(&self.files)).get(issuer);
-        let selecting: Vec<_> = all.into_iter().flatten().filter(selects).map(|object| &object.metadata).collect();
+        let selects = |one: &&Authentication| one.selector.iter().all(|(name, value)| labels.get(name) == Some(value));
+        let selecting: Vec<_> = self.authentications_for(issuer, None).filter(selects).collect();
         let own: Vec<_> = selecting.iter().copied().filter(|one| one.namespace == namespace).collect();
         match (own.as_slice(), selecting.as_slice()) {
             ([only], _) | ([], [only]) => format!("RequestAuthentication {}/{}", only.namespace, only.name),
             _ => "a RequestAuthentication".into(),
         }
     }
+
+    /// Returns the RequestAuthentications with an issuer: those of `namespace` if it has any, and else all.
+    pub(super) fn authentications_for<'a>(
+        &'a self,
+        issuer: &str,
+        namespace: Option<&str>,
+    ) -> impl Iterator<Item = &'a Authentication> + use<'a> {
+        let by_namespace = self.authentications.get_or_init(|| index(authentications(&self.files))).get(issuer);
+        let own = namespace.and_then(|namespace| by_namespace?.get(namespace));
+        let all = by_namespace.filter(|_| own.is_none()).into_iter().flat_map(BTreeMap::values);
+        own.into_iter().chain(all).flatten()
+    }
 }
 
-fn authentications(files: &Files) -> BTreeMap<String, Vec<Arc<Object>>> {
-    let mut by_issuer = BTreeMap::<_, Vec<_>>::new();
+fn authentications(files: &Files) -> Vec<Authentication> {
+    let mut all = vec![];
     for object in files.values().flat_map(|file| file.iter()) {
         let Body::Security(SecuritySpec::Request(spec)) = &object.body else { continue };
-        for issuer in BTreeSet::from_iter(spec.jwt_rules.iter().map(|rule| &rule.issuer)) {
-            by_issuer.entry(issuer.clone()).or_default().push(Arc::clone(object));
-        }
+        all.extend(spec.jwt_rules.iter().map(|rule| Authentication {
+            issuer: rule.issuer.clone(),
+            namespace: object.metadata.namespace.clone(),
+            name: object.metadata.name.clone(),
+            selector: spec.selector.match_labels.clone(),
+        }));
     }
-    by_issuer
+    all
+}
+
+fn index(authentications: Vec<Authentication>) -> Authentications {
+    let mut index = Authentications::new();
+    for one in authentications {
+        index.entry(one.issuer.clone()).or_default().entry(one.namespace.clone()).or_default().insert(one);
+    }
+    index
 }
