@@ -29,11 +29,13 @@ pub(super) fn within_limits(mut report: PathReport) -> PathReport {
 
 impl TrackedCluster {
     /// Returns the report whose transport stands for the link: of the gateways with a path, the one that has fallen
-    /// back furthest. The others must not hide it.
+    /// back furthest. The others must not hide it. `None`: no gateway has a path.
     pub(super) fn transport_report(&self, now: u64) -> Option<&PathReport> {
         let fallbacks =
             |report: &PathReport| ["quic", "tcp", "transit"].iter().position(|name| *name == report.transport);
-        self.recent_reports(now).max_by_key(|report| (report.state != "lost", fallbacks(report)))
+        // A late probe or a draining gateway is no lost path while the cluster is in use.
+        let has_path = |report: &&PathReport| report.state == "up" || report.state != "lost" && self.record.share > 0.0;
+        self.recent_reports(now).filter(has_path).max_by_key(|report| fallbacks(report))
     }
 
     /// Returns the first finding of each kind. What one gateway finds most harmful comes before the rest of another's.

@@ -161,6 +161,22 @@ fn the_link_has_the_furthest_fallback_and_the_findings_of_all_gateways_within_li
 }
 
 #[test]
+fn a_cluster_without_a_path_has_no_transport() {
+    let mut health = HealthTracker::from_saved("east".parse().unwrap(), SavedState::new());
+    let transport = |health: &mut HealthTracker, state, now| {
+        let report = PathReport { transport: "quic".into(), transport_age_ms: 7000, ..path_report(state, 1000) };
+        health.record_path("gw", report, now);
+        let row = row(health, now);
+        (row.transport, row.transport_age_ms)
+    };
+    let (now, _) = run_ticks(&mut health, 0, 4, "up");
+    assert_eq!(transport(&mut health, "suspect", now), ("quic".into(), Some(7000)), "one probe is late");
+    assert_eq!(transport(&mut health, "lost", now), (String::new(), None));
+    let (now, _) = run_ticks(&mut health, now, 6, "suspect");
+    assert_eq!(transport(&mut health, "suspect", now), (String::new(), None));
+}
+
+#[test]
 fn heartbeats_that_come_only_through_tunnels_are_a_finding() {
     let mut health = HealthTracker::from_saved("east".parse().unwrap(), SavedState::new());
     let (now, _) = run_ticks(&mut health, 0, 10, "up");

@@ -146,10 +146,9 @@ impl FailureDetector {
         let is_up = self.has_path();
         self.healthy_since = if is_up && heartbeat.is_some() { self.healthy_since.or(Some(now)) } else { None };
         self.state = self.next_state(now, is_up);
-        let (health, reason) = if self.may_still_be_alive(now) {
-            (self.decision.health, self.decision.reason)
-        } else {
-            self.health(heartbeat.map(|(_, member)| member), is_up)
+        let (health, reason) = match self.health(heartbeat.map(|(_, member)| member), is_up) {
+            (ClusterHealth::Down, _) if self.may_still_be_alive(now) => self.health_before_first_heartbeat(is_up),
+            known => known,
         };
         let share = self.share(now);
         let since = if health == self.decision.health { self.decision.since } else { now };
@@ -175,11 +174,24 @@ impl FailureDetector {
         STABLE_TIME.saturating_mul(1 << self.flaps.min(5)).min(MAX_STABLE_TIME)
     }
 
-    /// Returns true if the previous run got heartbeats of a cluster without a path, and this run has not waited long
-    /// enough to miss them.
+    /// Returns true if a cluster was not known to be down, and this run has not waited long enough to miss its heartbeats.
     fn may_still_be_alive(&self, now: Duration) -> bool {
         let has_listened = self.listening_since.is_some_and(|since| now.saturating_sub(since) >= HEARTBEAT_TIMEOUT);
-        self.decision.health == ClusterHealth::PathDown && self.last_heartbeat.is_none() && !has_listened
+        self.decision.health != ClusterHealth::Down && self.last_heartbeat.is_none() && !has_listened
+    }
+
+    /// Returns the health of a cluster that has failed over, and may still be alive.
+    fn health_before_first_heartbeat(&self, is_up: bool) -> (ClusterHealth, &'static str) {
+        let health = match self.decision.health {
+            // `PathDown` would claim that the cluster has been heard.
+            ClusterHealth::Unknown => ClusterHealth::Unknown,
+            _ => ClusterHealth::PathDown,
+        };
+        if is_up {
+            (health, "the path is up; its first heartbeat is awaited")
+        } else {
+            (health, "no path; its first heartbeat is awaited")
+        }
     }
 
     fn discount_stall(&mut self, now: Duration) {
@@ -190,6 +202,7 @@ impl FailureDetector {
             self.path_since = (self.path_since + lost).min(now);
             self.last_heartbeat = self.last_heartbeat.map(|(at, member)| ((at + lost).min(now), member));
             self.healthy_since = self.healthy_since.map(|at| (at + lost).min(now));
+            self.listening_since = self.listening_since.map(|at| (at + lost).min(now));
         }
     }
 

@@ -69,6 +69,21 @@ fn a_cluster_that_was_cut_off_is_not_dead_before_a_restarted_control_has_missed_
 }
 
 #[test]
+fn a_cluster_that_loses_its_path_just_after_a_restart_is_not_dead_before_its_heartbeats_are_missed() {
+    use ClusterHealth::{ControlUnreachable, Down, FederationDown, Healthy, PathDown, Recovering, Unknown};
+    for saved in [Healthy, Recovering, FederationDown, ControlUnreachable, Unknown, Down] {
+        let detector = FailureDetector::from_saved(Duration::ZERO, saved, 1.0);
+        let mut simulation = Simulation { detector, now: Duration::ZERO };
+        let expected = if matches!(saved, Unknown | Down) { saved } else { PathDown };
+        let left = simulation.run(5, PathState::Lost, None);
+        assert_eq!((left.health, left.share), (expected, 0.0), "{saved:?}");
+        simulation.now += Duration::from_secs(20);
+        assert_eq!(simulation.run(3, PathState::Lost, None).health, expected, "a stall is no time of listening");
+        assert_eq!(simulation.run(1, PathState::Lost, None).health, Down, "{saved:?}");
+    }
+}
+
+#[test]
 fn traffic_leaves_a_dead_cluster_after_two_seconds_and_returns_gradually() {
     let mut simulation = Simulation::new();
     assert_eq!(simulation.detector.decision().health, ClusterHealth::Healthy);
