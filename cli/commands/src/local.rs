@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`up`] | starts a mesh and stops it at the end |
 //! | [`detach`] | starts it in the background |
+//! | [`settled`] | tells when its start is over |
 //! | [`file`] | checks a mesh file, or applies it to the running mesh |
 //! | [`earlier`] | moves a stopped mesh out of the way |
 //! | [`logs`] | the output of its processes |
@@ -24,15 +25,12 @@ mod killed;
 pub mod link;
 mod live_view;
 pub mod logs;
+mod settled;
 pub mod up;
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-
-/// How long `up` waits after the first response, until the clusters have found paths to each other and the table is
-/// complete.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the program that runs the components: this one, or that in `ISTHMUS_BIN`, which tests set.
 ///

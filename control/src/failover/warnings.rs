@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
+use isthmus_dashboard::internal::is_system_service;
 use isthmus_mesh::{name::ServiceName, statement::operation::Action};
 
 use super::{
@@ -100,6 +101,9 @@ fn no_fallback(
     let (mut staying, mut refused) = (vec![], vec![]);
     let mut switchovers = vec![];
     for service in traffic.failover_by_service.keys().filter(is_served_there) {
+        if action.service().is_none() && is_system_service(&service.to_string()) {
+            continue;
+        }
         let is_single_active =
             traffic.failover_by_service.get(service).is_some_and(|failover| failover.policy.single_active.is_some());
         match traffic.no_fallback(service, &[cluster.clone()].into()) {
@@ -196,5 +200,15 @@ mod tests {
                 "{action}: {warnings}"
             );
         }
+    }
+
+    #[test]
+    fn a_drain_does_not_warn_of_the_services_of_the_system() {
+        let only_in_eu = failover_by_service(2, 0, None)[&cart()].clone();
+        let names = ["isthmus-system/isthmus-control", "kube-system/kube-dns", "shop/cart"];
+        let services = names.into_iter().map(|service| (service.parse().unwrap(), only_in_eu.clone())).collect();
+        let drain = Action::Drain { cluster: name("eu"), over: Duration::ZERO };
+        let warnings = for_action(&drain, &decided_steering(&services), &services, &health());
+        assert_eq!(warnings, ["only eu can serve shop/cart: its requests stay there"]);
     }
 }

@@ -66,6 +66,7 @@ impl Dashboard {
             now_ms,
             started_ms: now_ms,
             membership,
+            known_since_ms: BTreeMap::new(),
             offline: BTreeSet::new(),
             received,
             rates,
@@ -218,6 +219,11 @@ impl Dashboard {
         }
         self.record(changes::federation_changes(old.federation.as_ref(), membership.federation.as_ref()));
         self.state.received.retain(|name, _| membership.members.iter().any(|member| member.name == *name));
+        let known_since_ms = membership.members.iter().map(|member| {
+            let since_ms = self.state.known_since_ms.get(&member.name).copied();
+            (member.name.clone(), since_ms.unwrap_or(self.state.now_ms))
+        });
+        self.state.known_since_ms = known_since_ms.collect();
         self.state.membership = membership;
     }
 

@@ -35,6 +35,8 @@ mod diagnosis;
 mod error;
 mod events;
 pub mod ingress;
+#[doc(hidden)]
+pub mod internal;
 mod journal;
 mod rates;
 pub mod series;

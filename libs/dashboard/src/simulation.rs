@@ -39,7 +39,10 @@ pub(crate) use self::{
     report::report,
 };
 use self::{load::Load, losses::Losses, reach::Reach, visitors::Visitors};
-use crate::api::{MovedVisitors, ReadinessFinding, ReadinessState};
+use crate::{
+    api::{MovedVisitors, ReadinessFinding, ReadinessState},
+    internal::is_system_service,
+};
 
 /// The result of one scenario.
 pub(crate) struct Outcome<'a> {
@@ -64,7 +67,8 @@ impl<'a> Outcome<'a> {
         Self { load, reach, visitors: visitors.moved, findings }
     }
 
-    /// Returns the forecasts of all routes, also of those that the scenario does not touch, by service.
+    /// Returns the forecasts of all routes, also of those that the scenario does not touch, by service. The Services of
+    /// the system are left out, unless they are exported or get requests through the mesh.
     pub(crate) fn all_routes(&self, model: &Model<'a>, assumed: &Assumptions) -> Vec<ServiceForecast> {
         let untouched = model.sites().filter(|site| !self.load.routes.contains_key(site));
         let mut forecasts: Vec<_> = untouched.map(|site| route::forecast(model, assumed, site)).collect();
@@ -79,6 +83,10 @@ impl<'a> Outcome<'a> {
                 forecasts.push(ServiceForecast { then_per_second, ..route::forecast(model, assumed, *site) });
             }
         }
+        forecasts.retain(|one| {
+            let is_called = one.requests_per_second > 0.0 || one.rate_then() > 0.0;
+            !is_system_service(&one.service) || is_called || !model.exporters(&one.service).is_empty()
+        });
         forecasts.sort_by(|a, b| a.service.cmp(&b.service).then_with(|| a.importer.cmp(&b.importer)));
         forecasts.iter_mut().for_each(|forecast| route::add_details(model, forecast));
         forecasts

@@ -101,6 +101,8 @@ pub(crate) struct State {
     pub(crate) now_ms: u64,
     pub(crate) started_ms: u64,
     pub(crate) membership: Membership,
+    /// Since when this process has known each member.
+    pub(crate) known_since_ms: BTreeMap<ClusterName, u64>,
     /// The machines that are off or asleep, and that no cluster depends on.
     pub(crate) offline: BTreeSet<ClusterName>,
     /// The last summary of each cluster, however old.
@@ -164,6 +166,7 @@ impl State {
         Self {
             local: self.local.clone(),
             membership: self.membership.clone(),
+            known_since_ms: self.known_since_ms.clone(),
             offline: self.offline.clone(),
             received: self.received.iter().map(|(name, received)| (name.clone(), copy(received))).collect(),
             rates: Arc::clone(&self.rates),
@@ -209,6 +212,13 @@ impl State {
         let received = self.received.get(cluster)?;
         let is_gone = self.is_down(cluster) || self.is_offline(cluster);
         (!is_gone && self.now_ms.abs_diff(received.at_ms) < MAX_AGE_MS).then_some(&received.summary)
+    }
+
+    /// Returns true if a cluster has sent no summary, but has joined too recently for that to mean anything. The same
+    /// holds for all clusters after the start of this process.
+    pub(crate) fn awaits_first_summary(&self, cluster: &ClusterName) -> bool {
+        let is_new = self.known_since_ms.get(cluster).is_some_and(|since| self.now_ms.abs_diff(*since) < MAX_AGE_MS);
+        is_new && !self.received.contains_key(cluster)
     }
 
     /// Returns the annexes of a cluster that reports.

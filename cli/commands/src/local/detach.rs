@@ -19,7 +19,11 @@ use isthmus_output::stdout;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
-    local::{SETTLE_TIMEOUT, hints::hints, isthmus_binary, live_view},
+    local::{
+        hints::hints,
+        isthmus_binary, live_view,
+        settled::{SETTLE_TIMEOUT, is_settled},
+    },
     shutdown::ShutdownSignal,
 };
 
@@ -47,7 +51,7 @@ pub async fn detach(state: &StateDir, up: &UpArgs) -> Result<()> {
         }
         if let Some(status) = query_status(state).await.filter(|status| status.first_response_ms.is_some()) {
             let since = *first_response.get_or_insert_with(Instant::now);
-            if status.is_converged() || since.elapsed() > SETTLE_TIMEOUT {
+            if is_settled(state, &status).await || since.elapsed() > SETTLE_TIMEOUT {
                 // The mesh may have taken its last steps since the log was read.
                 print_new_steps(&std::fs::read_to_string(&path).unwrap_or_default(), printed);
                 return print_ready(state, &status);

@@ -19,7 +19,13 @@ use isthmus_output::{OutputArgs, OutputFormat, stdout, terminal::TerminalSize};
 use tokio::sync::{Notify, broadcast};
 
 use crate::{
-    local::{SETTLE_TIMEOUT, detach::detach, earlier, file, hints::hints, isthmus_binary, live_view},
+    local::{
+        detach::detach,
+        earlier, file,
+        hints::hints,
+        isthmus_binary, live_view,
+        settled::{SETTLE_TIMEOUT, is_settled},
+    },
     shutdown::ShutdownSignal,
 };
 
@@ -152,7 +158,7 @@ async fn wait_until_settled(mesh: &Mesh, stop: &mut ShutdownSignal) -> Status {
     let deadline = tokio::time::Instant::now() + SETTLE_TIMEOUT;
     loop {
         let status = mesh.status().await;
-        if status.is_converged() || tokio::time::Instant::now() > deadline {
+        if is_settled(&mesh.state, &status).await || tokio::time::Instant::now() > deadline {
             return status;
         }
         tokio::select! {

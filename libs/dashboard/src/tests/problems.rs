@@ -384,3 +384,45 @@ fn a_control_plane_with_heartbeats_and_without_summaries_is_not_healthy() {
     }
     assert_eq!(kinds(&sample.dashboard.overview(None).summary), [ProblemKind::Degraded]);
 }
+
+#[test]
+fn a_degraded_cluster_has_its_reason_from_the_first_second_and_only_once() {
+    let blind = || {
+        east_from_west(|peer| {
+            peer.health = Health::Degraded;
+            peer.why = "no heartbeats arrive".into();
+        })
+    };
+    let mut sample = Sample::new(3, 3);
+    let at_once = run(&mut sample, 1, blind());
+    assert_eq!(at_once.headline, "us-east-1 is degraded.");
+    assert_eq!(at_once.detail, "us-east-1: no heartbeats arrive. No service is failing.");
+    let later = run(&mut sample, 4, blind());
+    assert_eq!(later.detail, "No service is failing.");
+    assert_eq!(later.problems[0].text, "us-east-1: no heartbeats arrive");
+}
+
+#[test]
+fn a_forecast_lists_a_service_of_the_system_only_if_it_is_exported_or_called() {
+    let mut sample = Sample::new(3, 3);
+    let system = ["isthmus-system/isthmus-control", "kube-system/kube-dns", "default/kubernetes"];
+    sample.services.extend(system.into_iter().chain(["isthmus-system/exported", "default/idle"]).map(String::from));
+    sample.services[2] = "kube-system/called".into();
+    run(&mut sample, 6, |_, summary| {
+        edit_catalog(summary, |catalog| {
+            let own = catalog.entries.iter_mut().filter(|entry| entry.service != "isthmus-system/exported");
+            own.for_each(|entry| entry.exported_to.clear());
+        });
+        let mut table = FlowTable::default();
+        let key = FlowKey { caller: "edge/ingress", service: "kube-system/called", cluster: "us-west-1" };
+        table.add(key, &Counts { latency: vec![50], ..Counts::default() }, || true);
+        summary.traffic = Part::new(table.finish(5000));
+    });
+    for scenario in ["down", "drained"] {
+        let scenario = serde_json::from_value(serde_json::json!({ scenario: "us-east-1" })).unwrap();
+        let routes = serde_json::to_string(&sample.dashboard.forecast(&scenario).unwrap().routes).unwrap();
+        assert!(system.iter().all(|service| !routes.contains(service)), "{routes}");
+        let others = ["isthmus-system/exported", "kube-system/called", "default/idle"];
+        assert!(others.iter().all(|service| routes.contains(service)), "{routes}");
+    }
+}

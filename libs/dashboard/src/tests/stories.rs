@@ -114,6 +114,16 @@ fn a_cluster_of_an_older_release_is_healthy_and_does_not_report() {
 }
 
 #[test]
+fn a_cluster_has_time_for_its_first_report_after_a_start_and_after_its_join() {
+    let mut sample = Sample::new(3, 3);
+    let late = sample.membership.members.pop().unwrap();
+    assert_eq!(sample.run(2, &[0]).summary.detail, "The first report of us-east-1 is awaited.");
+    assert_eq!(sample.run(20, &[0]).summary.detail, "us-east-1 does not report.");
+    sample.membership.members.push(late);
+    assert_eq!(sample.run(2, &[0, 1]).summary.detail, "The first report of eu-west-1 is awaited.");
+}
+
+#[test]
 fn the_graph_adds_up_the_clients_of_all_clusters() {
     let graph = Sample::running().dashboard.graph();
     let edge = graph.edges.iter().find(|edge| edge.from == "team-0/service-1").unwrap();

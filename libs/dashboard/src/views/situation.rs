@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use isthmus_mesh::name::ClusterName;
+
 use crate::{
     api::{
         Activity, ActivityKind, Health, Level, ServiceState,
@@ -63,6 +65,7 @@ pub(crate) fn situation(
             _ => "No service is failing.".into(),
         });
     }
+    sentences.splice(0..0, unlisted_reason(assessment, problems));
     sentences.extend(sentence(&state.offline(), IS, "offline, which affects no other cluster"));
     if diagnosis.omitted > 0 {
         sentences.push(format!("{} of {} problems are listed.", problems.len(), problems.len() + diagnosis.omitted));
@@ -70,6 +73,17 @@ pub(crate) fn situation(
     let is_critical = broken.is_some() || assessment.services.values().any(Trouble::loses_requests);
     let level = if is_critical { Level::Critical } else { level };
     Situation { level, headline, detail: sentences.join(" "), problems: problems.clone() }
+}
+
+/// Says why a cluster is degraded. The headline has that state at once, whereas a problem is listed only once it has lasted.
+fn unlisted_reason(assessment: &Assessment, problems: &[Problem]) -> Option<String> {
+    let is_listed = |name: &str| {
+        let mut own = problems.iter().filter(|problem| problem.cluster.as_deref() == Some(name));
+        own.any(|problem| matches!(problem.kind, ProblemKind::Degraded | ProblemKind::DiskFull))
+    };
+    let mut degraded = assessment.clusters.iter().filter(|(_, verdict)| verdict.health == Health::Degraded);
+    let (name, verdict) = degraded.find(|(name, _)| !is_listed(name.as_str()))?;
+    Some(format!("{name}: {}.", verdict.why))
 }
 
 /// Failures that are too few to degrade a service raise no alarm, and denials may be intended. But the mesh is not called
@@ -295,7 +309,10 @@ fn consequences(state: &State, assessment: &Assessment) -> Vec<String> {
     let harmed = assessment.services.values().filter(|trouble| trouble.state <= ServiceState::Degraded);
     let failed: f64 = harmed.map(|trouble| trouble.failed_rps).sum();
     let silent = assessment.clusters.iter().filter(|(name, verdict)| !verdict.is_lost && state.current(name).is_none());
-    let silent: Vec<_> = silent.filter(|(name, _)| !state.is_offline(name)).map(|(name, _)| name.as_str()).collect();
+    let silent = silent.map(|(name, _)| name).filter(|name| !state.is_offline(name));
+    let (awaited, silent): (Vec<_>, Vec<_>) = silent.partition(|name| state.awaits_first_summary(name));
+    let awaited = list(awaited.into_iter().map(ClusterName::as_str));
+    let silent: Vec<_> = silent.into_iter().map(ClusterName::as_str).collect();
     let lacks_quorum = state.membership.federation.as_ref().is_some_and(|federation| !federation.quorum.reached);
     let staying = state.disturbed_routes().filter(|route| route.entry.state() == RouteState::Staying);
     let single_active: Vec<_> =
@@ -309,6 +326,7 @@ fn consequences(state: &State, assessment: &Assessment) -> Vec<String> {
         sentence(&switchable, ["moves", "move"], "only by a switchover"),
         sentence(&stuck, HAS, "no other cluster to move to"),
         sentence(&silent, ["does", "do"], "not report"),
+        (!awaited.is_empty()).then(|| format!("The first report of {awaited} is awaited.")),
         lacks_quorum.then(|| "The federation has no quorum: changes wait, traffic goes on.".into()),
     ];
     sentences.into_iter().flatten().collect()
