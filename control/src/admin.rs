@@ -121,8 +121,16 @@ async fn simulate(
     }
 }
 
+/// What a start has beyond its body, in which earlier releases would refuse a new field.
+#[derive(Deserialize)]
+struct StartQuery {
+    /// The number that the operations of one command share.
+    group: Option<u64>,
+}
+
 async fn start_operation(
     State(reconciler): State<Handle>,
+    Query(query): Query<StartQuery>,
     authors: Extension<Authors>,
     head: Parts,
     body: Bytes,
@@ -130,7 +138,8 @@ async fn start_operation(
     let invalid = |error| (StatusCode::BAD_REQUEST, format!("the body is not a valid operation: {error}"));
     let mut request: StartRequest = serde_json::from_slice(&body).map_err(invalid)?;
     request.author = authors.of(&head, &request.author).await?;
-    Ok(Json(start_and_commit(&reconciler, request).await.map_err(|reason| (StatusCode::CONFLICT, reason))?))
+    let started = start_and_commit(&reconciler, request, query.group).await;
+    Ok(Json(started.map_err(|reason| (StatusCode::CONFLICT, reason))?))
 }
 
 /// The body has the author and the reason. It may be empty.

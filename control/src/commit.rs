@@ -10,9 +10,16 @@ use crate::{
 /// Time that a response to an operator waits for the operation to be committed to the Raft log.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts an operation, and waits a moment for its commit.
-pub(crate) async fn start_and_commit(reconciler: &Handle, request: StartRequest) -> Result<Started, String> {
-    let mut started = reconciler.start_operation(request).await?;
+/// Starts an operation, and waits a moment for its commit. The drills of one `group` stop together.
+pub(crate) async fn start_and_commit(
+    reconciler: &Handle,
+    request: StartRequest,
+    group: Option<u64>,
+) -> Result<Started, String> {
+    let mut started = match group {
+        Some(group) => reconciler.start_operation_in(group, request).await?,
+        None => reconciler.start_operation(request).await?,
+    };
     started.uncommitted = !(started.quorum && reconciler.wait_committed(started.name.clone(), COMMIT_TIMEOUT).await);
     Ok(started)
 }

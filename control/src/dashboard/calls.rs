@@ -110,7 +110,11 @@ impl Calls {
                 return Err(Refusal::forbidden("a cluster starts and cancels only its own operations"));
             }
             _ if !self.exchange.is_active() => return Ok(None),
-            Call::Start(request) => commit::start_and_commit(reconciler, request).await.map(|started| json!(started)),
+            Call::Start(request) => {
+                // The dashboard drills one cluster at a time, so each drill is a group of its own.
+                let group = Some(fastrand::u64(..));
+                commit::start_and_commit(reconciler, request, group).await.map(|started| json!(started))
+            }
             Call::Cancel { name, request } => {
                 commit::cancel_and_commit(reconciler, name, request).await.map(|ended| json!(ended))
             }

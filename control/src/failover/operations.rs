@@ -10,6 +10,7 @@
 mod active;
 mod adoption;
 mod cancellations;
+mod drill_groups;
 mod drills;
 mod events;
 mod local;
@@ -69,6 +70,9 @@ pub struct SavedState {
     /// The denied and rejected requests before each drill that had any. Releases up to 0.4 ignore them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     rejected_before: BTreeMap<String, drills::Rejected>,
+    /// The group of each drill that has one. Releases up to 0.5 ignore them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    groups: BTreeMap<String, u64>,
     /// The operations of other clusters that this cluster has ended.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     cancellations: BTreeMap<String, Cancellation>,
@@ -148,6 +152,7 @@ impl Operations {
             expired,
             baselines,
             rejected_before,
+            groups,
             cancellations,
             watermark,
             ..
@@ -160,6 +165,8 @@ impl Operations {
         saved.expired.extend(expired);
         saved.baselines.extend(baselines);
         saved.rejected_before.extend(rejected_before);
+        saved.groups.retain(|key, _| tracked.contains_key(key));
+        saved.groups.extend(groups);
         let has_changed = saved.local != local || saved.cancellations != cancellations;
         saved.cancellations = cancellations;
         saved.watermark.merge(&watermark);
@@ -200,6 +207,7 @@ impl Operations {
             }
         }
         self.mark_committed(inputs.committed);
+        self.learn_groups(inputs.remote_clusters);
         has_changed |= self.honour_cancellations(inputs, history);
         has_changed |= self.record_overdue(inputs.at.now) | self.collect_cancellations(inputs);
         has_changed | self.expire(inputs, history) | self.abort_failing_drills(inputs, history)
@@ -289,12 +297,13 @@ impl Operations {
     }
 
     fn forget(&mut self, key: &str) {
-        let SavedState { first_seen, aborted, expired, baselines, rejected_before, .. } = &mut self.saved;
+        let SavedState { first_seen, aborted, expired, baselines, rejected_before, groups, .. } = &mut self.saved;
         first_seen.remove(key);
         aborted.remove(key);
         expired.remove(key);
         baselines.remove(key);
         rejected_before.remove(key);
+        groups.remove(key);
     }
 
     /// Ends operations whose duration has passed: those of other clusters only here, and local ones for all clusters.

@@ -54,7 +54,7 @@ pub struct TrafficSteering {
     services: HashMap<ServiceName, Box<ServiceSteering>>,
     /// The health of the remote clusters at the last decision.
     cluster_health: Vec<(ClusterName, bool, ClusterHealth, String)>,
-    /// What the operations did at the last decision.
+    /// What the operations that affect this cluster did at the last decision.
     actions: Vec<Action>,
     /// The services of the last decision, and its time.
     decided_for: FailoverByService,
@@ -129,6 +129,10 @@ impl TrafficSteering {
             let (requests, errors) = (report.refused, report.refused);
             reports.refused.add_from(group, now, &RequestStats { requests, errors, ..RequestStats::default() });
         }
+        // The calls in a report without a cluster are those that the caller's proxy has answered itself.
+        if let Some(calls) = report.calls.as_ref().filter(|_| report.cluster.is_empty()) {
+            reports.record_own_answers(group, calls, now);
+        }
         let Ok(cluster) = report.cluster.parse() else { return false };
         let ServiceLoadReport { requests, errors, rate_limited, .. } = *report;
         let mut stats = RequestStats { requests, errors, rate_limited, latency: [0; LATENCY_BUCKETS] };
@@ -170,7 +174,8 @@ impl TrafficSteering {
     ) -> RequestCounts {
         let Some(state) = self.services.get(service) else { return RequestCounts::default() };
         let mut groups = [RequestStats::default(); GROUPS];
-        for window in state.windows.values().chain(state.reports.as_ref().map(|reports| &reports.refused)) {
+        let unsent = state.reports.iter().flat_map(|reports| [&reports.refused, &reports.own_answers]);
+        for window in state.windows.values().chain(unsent) {
             let sums = window.sums(now, over, from);
             groups.iter_mut().zip(&sums).for_each(|(group, sum)| group.add(sum));
         }
@@ -347,7 +352,7 @@ impl TrafficSteering {
         let mut changed: BTreeSet<_> =
             services.changes_since(&previous, ServiceFailover::eq).map(|(service, _)| service.clone()).collect();
         let health = replace(&mut self.cluster_health, inputs.health.summary());
-        let actions = operations.list(inputs.at.now).map(|active| active.operation.action.clone()).collect();
+        let actions = operations.effective(inputs.at.now).map(|active| active.operation.action.clone()).collect();
         let actions = replace(&mut self.actions, actions);
         let of_health = differences(&health, &self.cluster_health).map(|(cluster, ..)| cluster);
         let clusters: BTreeSet<_> =

@@ -123,7 +123,7 @@ pub(super) mod tests {
         failover::tiers::{Tier, TierCluster, TierList},
         failover_policy::{FailoverPolicy, WhenNothingHealthy},
     };
-    use isthmus_wire::feed::ServiceLoadReport;
+    use isthmus_wire::feed::{Calls, ServiceLoadReport};
 
     use super::*;
     use crate::{
@@ -220,5 +220,23 @@ pub(super) mod tests {
             "older requests do not count"
         );
         assert_eq!(steering.refused_recently(Duration::from_secs(4), &cart()), 4);
+    }
+
+    #[test]
+    fn the_errors_and_rejections_of_the_callers_own_proxy_count_for_drills_and_move_no_traffic() {
+        let failover_by_service = &failover_by_service(2, 2, None);
+        let mut steering = decided_steering(failover_by_service);
+        let now = Duration::from_secs(3);
+        let calls = Some(Calls { latency: vec![10], failed: 4, rejected: 6, ..Calls::default() });
+        let report = ServiceLoadReport { service: cart().to_string(), calls, ..ServiceLoadReport::default() };
+        steering.record_load(&"proxy".into(), &report, now);
+        let traffic = TrafficSnapshot { steering: &steering, failover_by_service, now };
+        let counts = traffic.request_counts(&cart(), Indicator::Availability, Duration::ZERO);
+        assert_eq!(counts[0], RequestCounts { requests: 10, failed: 4 });
+        assert_eq!(traffic.rejected(&cart(), Duration::ZERO)[0], 6);
+        assert_eq!(traffic.baselines()[&cart()].requests, counts[0], "answers before a drill are no rise");
+        assert_eq!(traffic.rejected_before(&cart()), 6);
+        assert_eq!(steering.refused_recently(now, &cart()), 0);
+        assert_eq!(steering.recent_stats(now, &cart(), &name("eu")).requests, 0);
     }
 }

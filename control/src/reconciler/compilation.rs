@@ -130,6 +130,7 @@ impl Reconciler {
         }
         self.rollouts.add_statuses(&mut contents);
         let mut annex = Annex::default();
+        annex.drill_groups = self.failover.operations.local_groups();
         self.failover.single_active.add_to(&mut annex);
         annex.fencing_policies = self.compiler.fencing_policies();
         annex.inherited = self.bequeathed_policies();

@@ -82,7 +82,7 @@ impl Reconciler {
             Input::ListTables(large, reply) => drop(reply.send(self.rows(large.as_slice()))),
             Input::Observe(reply) => drop(reply.send(self.observe())),
             Input::StartOperation(request, reply) => {
-                let started = self.start_operation(request);
+                let started = self.start_operation(request, None);
                 self.respond_when_saved(reply, started);
             }
             Input::CancelOperation(name, request, reply) => {

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The error of a request to a reconciler that has stopped.
-const STOPPING: &str = "this control plane is stopping";
+pub(super) const STOPPING: &str = "this control plane is stopping";
 
 /// A function that runs in the reconciler's task. Unlike a variant of [`Input`], it is no public interface.
 pub(super) type Call = Box<dyn FnOnce(&mut Reconciler) + Send>;

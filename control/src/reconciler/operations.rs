@@ -11,8 +11,9 @@ use isthmus_mesh::{
         operation_ends::{Cancellation, MAX_CANCELLATIONS},
     },
 };
+use tokio::sync::oneshot;
 
-use super::{Reconciler, unix_ms};
+use super::{Handle, Reconciler, handle::STOPPING, unix_ms};
 use crate::{
     api::{CancelRequest, Cancelled, StartRequest, Started},
     failover::{operations::honours, warnings},
@@ -21,6 +22,19 @@ use crate::{
 
 /// The author of a cancellation without one.
 const UNKNOWN_AUTHOR: &str = "an unnamed operator";
+
+impl Handle {
+    /// Does the same as [`Handle::start_operation`]. The drills of one `group` stop together.
+    pub(crate) async fn start_operation_in(&self, group: u64, request: StartRequest) -> Result<Started, String> {
+        let (reply, response) = oneshot::channel();
+        let start = move |reconciler: &mut Reconciler| {
+            let started = reconciler.start_operation(request, Some(group));
+            reconciler.respond_when_saved(reply, started);
+        };
+        self.call(start).await;
+        response.await.unwrap_or_else(|_| Err(STOPPING.into()))
+    }
+}
 
 impl Reconciler {
     /// Adopts the operations and the rollouts in statements of this cluster.
@@ -46,9 +60,11 @@ impl Reconciler {
     }
 
     /// Starts an operation. It is in force here at once, is published to the other clusters, and is written to the
-    /// federation's log when there is a quorum.
-    pub(super) fn start_operation(&mut self, request: StartRequest) -> Result<Started, String> {
+    /// federation's log when there is a quorum. The drills of one `group` stop together.
+    pub(super) fn start_operation(&mut self, request: StartRequest, group: Option<u64>) -> Result<Started, String> {
         self.ensure_active()?;
+        // The warnings must not count an operation that has expired since the last tick.
+        self.refresh_operations();
         let StartRequest { action, duration, author, reason, close_connections } = request;
         self.check_target(&action)?;
         let (elapsed, ended) = Default::default();
@@ -78,7 +94,11 @@ impl Reconciler {
         let Operation { action, author, reason, .. } = &operation;
         tracing::info!(operation = %action, author, reason, quorum, "an operator has started an operation");
         let author = Some(author.clone());
+        let group = group.filter(|_| matches!(action, Action::Drill { .. }));
         self.failover.operations.add(operation);
+        if let Some(group) = group {
+            self.failover.operations.set_group(&name, group);
+        }
         self.refresh_operations();
         self.persist();
         self.send_active_state();

@@ -28,9 +28,12 @@ pub struct ActiveOperation<'a> {
 }
 
 impl Operations {
-    /// Returns all operations that have not ended, whether they apply here or not.
+    /// Returns all operations that have not ended, whether they apply here or not. An operation ends with its duration,
+    /// although [`Operations::refresh`] removes it only a tick or two later.
     pub fn list(&self, now: Duration) -> impl Iterator<Item = ActiveOperation<'_>> {
-        let in_force = self.tracked.iter().filter(|(key, _)| !self.saved.expired.contains(*key));
+        let in_force = self.tracked.iter().filter(move |(key, tracked)| {
+            !self.saved.expired.contains(*key) && tracked.elapsed(now) < tracked.operation.duration
+        });
         in_force.map(move |(key, tracked)| ActiveOperation {
             origin: &tracked.origin,
             operation: &tracked.operation,
@@ -42,10 +45,8 @@ impl Operations {
     }
 
     /// Returns the operations that affect the traffic of this cluster.
-    pub(super) fn effective(&self, now: Duration) -> impl Iterator<Item = ActiveOperation<'_>> {
-        self.list(now).filter(|active| {
-            active.applies_here && active.aborted.is_none() && active.elapsed < active.operation.duration
-        })
+    pub(in crate::failover) fn effective(&self, now: Duration) -> impl Iterator<Item = ActiveOperation<'_>> {
+        self.list(now).filter(|active| active.applies_here && active.aborted.is_none())
     }
 
     /// Returns the share that operations leave a cluster for a service, 0 to 1, and a description of the one that

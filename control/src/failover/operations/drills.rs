@@ -18,9 +18,6 @@ use crate::failover::history::History;
 /// Requests that fail in this time after the start of a drill may have been sent before it, and do not count.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// A command starts all its drills within this time, in milliseconds.
-const START_WINDOW_MS: u64 = 5_000;
-
 /// The state of a service before a drill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -88,7 +85,7 @@ impl Operations {
             abort_reason(inputs.traffic, drill.operation.action.cluster(), drill, baselines, rejected)
         });
         // This runs even if no drill has just stopped, because the drills of a command arrive one by one.
-        has_aborted | self.abort_drills(inputs, history, |operations, _, drill| operations.reason_of_group(drill))
+        has_aborted | self.abort_drills(inputs, history, |operations, key, _| operations.reason_of_group(key))
     }
 
     /// Stops each running drill for which there is a reason. Returns true if there were any.
@@ -116,19 +113,9 @@ impl Operations {
     }
 
     /// Returns the reason for which another drill of the same command was stopped.
-    fn reason_of_group(&self, drill: &TrackedOperation) -> Option<String> {
-        let is_in_group = |key: &str| self.tracked.get(key).is_some_and(|other| were_started_together(drill, other));
-        self.saved.aborted.iter().find(|(key, _)| is_in_group(key)).map(|(_, reason)| reason.clone())
+    fn reason_of_group(&self, key: &str) -> Option<String> {
+        self.saved.aborted.iter().find(|(other, _)| self.are_in_one_group(key, other)).map(|(_, reason)| reason.clone())
     }
-}
-
-/// An operation names one cluster and no group, so that all releases can read it. What drills share shows their group.
-fn were_started_together(first: &TrackedOperation, second: &TrackedOperation) -> bool {
-    first.origin == second.origin
-        && first.operation.author == second.operation.author
-        && first.operation.reason == second.operation.reason
-        && first.operation.duration == second.operation.duration
-        && first.operation.created_ms.abs_diff(second.operation.created_ms) <= START_WINDOW_MS
 }
 
 /// Returns the reason to stop a drill, from the first service that has one.

@@ -6,11 +6,12 @@ use isthmus_config::compile::ServiceFailover;
 use isthmus_mesh::{
     failover::{
         steering::{SavedState, Signals, Steering, TierDecision, split_off_reserves, traffic_split},
-        window::Window,
+        window::{RequestStats, Window},
     },
     model::ClusterHealth,
     name::{ClusterName, ServiceName},
 };
+use isthmus_wire::feed::Calls;
 
 use crate::{
     api::Event,
@@ -42,6 +43,19 @@ pub(super) struct Reports {
     pub(super) refused: Window,
     /// Requests that were denied or got a 4xx. They move no traffic, and only drills look at them.
     pub(super) rejected: Window,
+    /// Requests that the caller's proxy has answered with an error or a 4xx, by a route or a filter. Only drills look at
+    /// them too, because a caller that moves meets the configuration of another cluster.
+    pub(super) own_answers: Window,
+}
+
+impl Reports {
+    /// Records what the proxy of a caller in `group` has answered itself.
+    pub(super) fn record_own_answers(&mut self, group: usize, calls: &Calls, now: Duration) {
+        let requests = calls.failed.saturating_add(calls.rejected);
+        let stats = RequestStats { requests, errors: calls.failed, ..RequestStats::default() };
+        self.own_answers.add_from(group, now, &stats);
+        self.rejected.add(now, &RequestStats { requests: calls.rejected, ..RequestStats::default() });
+    }
 }
 
 /// The state of one service.

@@ -24,6 +24,10 @@ use crate::{
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Annex {
+    /// The group of each of its drills, by the [start](super::operation::Operation::created_ms) of the drill. The drills
+    /// of one group stop together. Releases up to 0.5 neither send nor read it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub drill_groups: BTreeMap<u64, u64>,
     /// What it knows of each single-active service.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub single_active: BTreeMap<ServiceName, Arc<Report>>,

@@ -21,6 +21,8 @@ pub struct StartedOperation {
 pub struct Batch<'a> {
     controls: &'a ControlPlanes,
     requests: Vec<StartRequest>,
+    /// Tells these operations from those of other commands. Control stops the drills of one group together.
+    group: u64,
     operators: Vec<String>,
     /// The operations that were in force before, by the cluster that lists them.
     earlier: Vec<(String, Vec<OperationRow>)>,
@@ -37,7 +39,7 @@ impl<'a> Batch<'a> {
             controls.query("/api/verbs").await.map_or_else(|_| vec![], |responses| responses.by_cluster)
         };
         let (operators, earlier) = tokio::join!(select_control::query_operators(target, controls), earlier);
-        Self { controls, requests, operators, earlier }
+        Self { controls, requests, group: fastrand::u64(..), operators, earlier }
     }
 
     /// Returns the operations in the order of their requests.
@@ -65,7 +67,7 @@ impl<'a> Batch<'a> {
 
     async fn start_one(&self, request: &StartRequest) -> Result<StartedOperation> {
         let controls = select_control::in_preference_order(self.controls, &self.operators, request.action.cluster());
-        let (control, started) = select_control::send_to_first(&controls, request).await?;
+        let (control, started) = select_control::send_to_first(&controls, request, self.group).await?;
         Ok(StartedOperation { request: request.clone(), control: control.clone(), started })
     }
 
@@ -90,7 +92,7 @@ mod tests {
 
     use axum::{
         Json, Router,
-        extract::Path,
+        extract::{Path, RawQuery},
         http::StatusCode,
         routing::{delete, post},
     };
@@ -103,7 +105,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_refusal_cancels_the_new_operations_and_keeps_an_earlier_drain() {
-        let start = async |Json(request): Json<StartRequest>| match request.action.cluster().as_str() {
+        let start = async |RawQuery(query): RawQuery, Json(request): Json<StartRequest>| match request
+            .action
+            .cluster()
+            .as_str()
+        {
+            _ if query.as_deref() != Some("group=7") => Err((StatusCode::BAD_REQUEST, "the group is missing")),
             "ap" => Err((StatusCode::CONFLICT, "ap has left")),
             _ => Ok(Json(json!({ "name": request.action.operation_name(), "local": false, "binds": [], "free": [] }))),
         };
@@ -121,6 +128,7 @@ mod tests {
         let batch = Batch {
             controls: &ControlPlanes(vec![ControlPlane { cluster: "east".into(), admin_address, api_server: None }]),
             requests: ["ap", "eu", "us"].map(|name| StartRequest::new(drain(name), "ann".into())).into(),
+            group: 7,
             operators: vec![],
             earlier: vec![("east".into(), vec![OperationRow { name: "drain-eu".into(), ..row("east", true) }])],
         };

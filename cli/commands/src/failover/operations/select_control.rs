@@ -57,26 +57,31 @@ pub async fn query_operators(target: &MeshTarget, controls: &ControlPlanes) -> V
     responses.into_iter().flatten().find(|operators| !operators.is_empty()).unwrap_or_default()
 }
 
-/// Sends a request to one control plane after the other until one accepts it.
+/// Sends a request to one control plane after the other until one accepts it. The requests of one command have the
+/// same `group`.
 ///
 /// # Errors
 /// If none accepts it; then the first refusal is returned, which names the remedy. Also if one does not answer in time.
 pub async fn send_to_first<'a>(
     controls: &'a ControlPlanes,
     request: &StartRequest,
+    group: u64,
 ) -> Result<(&'a ControlPlane, Started)> {
-    send_with_timeout(controls, request, TIMEOUT).await
+    send_with_timeout(controls, request, group, TIMEOUT).await
 }
 
 async fn send_with_timeout<'a>(
     controls: &'a ControlPlanes,
     request: &StartRequest,
+    group: u64,
     timeout: Duration,
 ) -> Result<(&'a ControlPlane, Started)> {
     let body = serde_json::to_value(request)?;
+    // Earlier releases ignore the query, whereas they would refuse a new field in the body.
+    let path = format!("/api/verbs?group={group}");
     let (mut refusals, mut unreachable) = (vec![], vec![]);
     for control in &controls.0 {
-        match author::send(control, Method::POST, "/api/verbs", &body, timeout).await {
+        match author::send(control, Method::POST, &path, &body, timeout).await {
             Ok(started) => return Ok((control, serde_json::from_value(started)?)),
             Err(error) if is_unknown_action(&error) => refusals.push(format!(
                 "control of {} runs an earlier release, which cannot start a {}; upgrade that cluster, or name an \
@@ -184,8 +189,10 @@ mod tests {
     async fn no_other_control_is_tried_after_a_timeout() {
         let ((_silent, silent_address), (other, other_address)) = (listen().await, listen().await);
         let controls = ControlPlanes(vec![control("eu", silent_address), control("us", other_address)]);
-        let error =
-            send_with_timeout(&controls, &drain_request(), Duration::from_millis(200)).await.unwrap_err().to_string();
+        let error = send_with_timeout(&controls, &drain_request(), 1, Duration::from_millis(200))
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("control of eu received the request for a drain of us over 0s"), "{error}");
         assert!(error.contains("`isthmus failover operations` shows whether"), "{error}");
         let connection = futures_util::FutureExt::now_or_never(other.accept());
@@ -207,7 +214,7 @@ mod tests {
             stream.write_all(format!("{head}{STARTED}").as_bytes()).await.unwrap();
         });
         let controls = ControlPlanes(vec![control("eu", closed_address), control("us", server_address)]);
-        let (control, started) = send_with_timeout(&controls, &drain_request(), TIMEOUT).await.unwrap();
+        let (control, started) = send_with_timeout(&controls, &drain_request(), 1, TIMEOUT).await.unwrap();
         assert_eq!((control.cluster.as_str(), started.name.as_str()), ("us", "drain-us"));
         response.await.unwrap();
     }
