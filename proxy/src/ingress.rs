@@ -10,6 +10,7 @@ pub(crate) mod serving;
 mod session;
 mod settings;
 mod state;
+pub(crate) mod unknown_endpoints;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 

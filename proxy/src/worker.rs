@@ -23,7 +23,7 @@ pub(crate) mod visitors;
 
 use std::{
     cell::{OnceCell, RefCell},
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     rc::Rc,
     sync::{
@@ -118,6 +118,8 @@ pub(crate) struct Shared {
     pub(crate) istio: Coexistence,
     pub(crate) servers: Servers,
     pub(crate) visitors: visitors::Visitors,
+    /// The unknown local endpoints that accept no connection. Only an ingress looks for them.
+    pub(crate) dead_endpoints: ArcSwap<BTreeSet<SocketAddr>>,
     pub(crate) jwt_keys: KeyStore,
     /// All workloads of a process have the same paths.
     pub(crate) path_updates: Arc<PathUpdates>,
@@ -190,6 +192,7 @@ impl Shared {
             movable_streams: Registry::default(),
             servers: Servers::default(),
             visitors: visitors::Visitors::default(),
+            dead_endpoints: ArcSwap::default(),
             outputs,
             jwt_keys: KeyStore::default(),
             path_updates,

@@ -146,10 +146,11 @@ fn obstacle(state: Option<&State>, check: &Check) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_mesh::model::{Resource, ingress::Server};
+    use isthmus_mesh::model::{Endpoint, EndpointState, Endpoints, Resource, ingress::Server};
 
     use super::*;
     use crate::{
+        ingress::unknown_endpoints::find_dead,
         snapshot::{
             Builder,
             tests::{common, upsert},
@@ -181,6 +182,7 @@ mod tests {
             table: Arc::default(),
             unbound: [].into(),
             has_gateway: true,
+            dead_endpoints: Arc::default(),
             namespace: String::new(),
             labels: Arc::default(),
         };
@@ -219,5 +221,51 @@ mod tests {
         assert_eq!(statuses("alive", json!({"services": {"shop/cart": "evacuate"}})), [200, 503]);
         assert_eq!(statuses("dead", json!({})), [200, 503]);
         assert_eq!(answer(None, &Check::default()).0, StatusCode::SERVICE_UNAVAILABLE);
+    }
+
+    /// Returns whether an ingress reaches `shop/cart` after it has probed the only endpoint, which is local.
+    async fn reaches_after_probe(address: std::net::SocketAddr, state: EndpointState) -> bool {
+        let cart: ServiceName = "shop/cart".parse().unwrap();
+        let service = json!({
+            "kind": "service", "name": "shop/cart", "global": false, "clusterset": false, "ports": [], "routes": [],
+            "subsets": {}, "policy": isthmus_mesh::model::TrafficPolicy::default(),
+        });
+        let endpoint = Endpoint {
+            id: "cart-1".parse().unwrap(),
+            address,
+            locality: Default::default(),
+            labels: [].into(),
+            identity: "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap(),
+            weight: 1,
+            state,
+            targets: [(80, 8080)].into(),
+            reach: Default::default(),
+        };
+        let endpoints = Endpoints { service: cart.clone(), local: vec![endpoint], remote: [].into() };
+        let resources = [serde_json::from_value(service).unwrap(), Resource::Endpoints(endpoints)];
+        let mut state = State {
+            snapshot: Builder::new(common(), 1).apply(resources.map(upsert).into(), &[], true).into(),
+            table: Arc::default(),
+            unbound: [].into(),
+            has_gateway: true,
+            dead_endpoints: Arc::default(),
+            namespace: String::new(),
+            labels: Arc::default(),
+        };
+        assert!(state.reaches(&cart, HostScope::Cluster));
+        state.dead_endpoints = Arc::new(find_dead(&state.snapshot).await);
+        state.reaches(&cart, HostScope::Cluster)
+    }
+
+    #[tokio::test]
+    async fn an_unknown_endpoint_is_a_destination_only_while_its_sidecar_accepts_connections() {
+        // A socket that is bound and does not listen refuses connections, and keeps its port.
+        let sidecar = tokio::net::TcpSocket::new_v4().unwrap();
+        sidecar.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = sidecar.local_addr().unwrap();
+        assert!(!reaches_after_probe(address, EndpointState::Unknown).await);
+        assert!(reaches_after_probe(address, EndpointState::Ready).await, "control knows better");
+        let _listener = sidecar.listen(8).unwrap();
+        assert!(reaches_after_probe(address, EndpointState::Unknown).await, "it has only lost control");
     }
 }

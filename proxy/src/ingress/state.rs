@@ -2,12 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
 
 use isthmus_mesh::{
-    model::{ClusterHealth, WeightedDestination},
+    model::{ClusterHealth, EndpointState, WeightedDestination},
     name::{HostScope, ServiceName},
     public_host::Certificate,
     request::{
@@ -33,6 +34,8 @@ pub(super) struct State {
     pub(super) unbound: BTreeSet<Address>,
     /// False if no local gateway answers. Control then learns of no lost path, and keeps other clusters as they were.
     pub(super) has_gateway: bool,
+    /// The unknown local endpoints that accept no connection.
+    pub(super) dead_endpoints: Arc<BTreeSet<SocketAddr>>,
     pub(super) namespace: String,
     pub(super) labels: Arc<BTreeMap<String, String>>,
 }
@@ -44,6 +47,7 @@ impl State {
             table: shared.servers.table.load_full(),
             unbound: shared.servers.unbound.lock().clone(),
             has_gateway: shared.path_updates.is_any_heard_within(GATEWAY_SILENCE, |_| true),
+            dead_endpoints: shared.dead_endpoints.load_full(),
             namespace: shared.config.namespace.clone(),
             labels: shared.labels.current(),
         }
@@ -55,26 +59,38 @@ impl State {
             && Arc::ptr_eq(&self.table, &other.table)
             && self.unbound == other.unbound
             && self.has_gateway == other.has_gateway
+            && Arc::ptr_eq(&self.dead_endpoints, &other.dead_endpoints)
     }
 
     /// Returns true if the ingress can reach some endpoint of a service.
     pub(super) fn reaches(&self, service: &ServiceName, scope: HostScope) -> bool {
         let Some(state) = self.snapshot.service(service) else { return false };
-        state.priorities(None).is_some_and(|all| self.has_destination(&all.for_scope(scope_of(&state, scope)).list))
+        state
+            .priorities(None)
+            .is_some_and(|all| self.has_destination(&state, &all.for_scope(scope_of(&state, scope)).list))
     }
 
     /// Returns true if a request would find an endpoint. A cluster that is down keeps its last known endpoints.
-    fn has_destination(&self, list: &PriorityList) -> bool {
+    fn has_destination(&self, service: &ServiceState, list: &PriorityList) -> bool {
         let Some(first) = list.choose(0) else { return false };
         let is_reachable = |priority: &Priority| {
             let needs_gateway = matches!(priority.scope, Scope::Remote(_));
             (self.has_gateway || !needs_gateway)
                 && !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown)
+                && !self.has_only_dead_endpoints(service, priority)
         };
         std::iter::once(first)
             .chain(list.fallbacks(first))
             .filter_map(|index| list.priorities().get(index))
             .any(is_reachable)
+    }
+
+    /// Returns false for a remote cluster, whose endpoints the ingress does not know one by one.
+    fn has_only_dead_endpoints(&self, service: &ServiceState, priority: &Priority) -> bool {
+        let mut endpoints = priority.endpoints.iter().filter_map(|index| service.endpoints.local.get(*index));
+        // A sidecar that has registered again counts before the next probe.
+        !priority.endpoints.is_empty()
+            && endpoints.all(|one| one.state == EndpointState::Unknown && self.dead_endpoints.contains(&one.address))
     }
 }
 
@@ -94,7 +110,7 @@ impl IngressState for State {
         let Ok(port) = destination_port(to, &state.service, port) else { return false };
         let Some(priorities) = state.priorities(to.subset.as_deref()) else { return false };
         let scope = to.scope.unwrap_or(HostScope::ClusterSet);
-        self.has_destination(&priorities.for_port(port).for_scope(scope_of(&state, scope)).list)
+        self.has_destination(&state, &priorities.for_port(port).for_scope(scope_of(&state, scope)).list)
             // A part of a rollout fails over as its whole service does.
             || to.part_of.as_ref().is_some_and(|whole| self.reaches(whole, scope))
     }
