@@ -26,22 +26,42 @@ pub async fn find(target: &MeshTarget) -> Option<Mesh> {
 /// Returns the same as [`find`], from some control planes.
 pub async fn find_among(controls: &[ControlPlane]) -> Option<Mesh> {
     let mut controls = controls.iter();
-    let mut mesh = loop {
+    let mesh = loop {
         if let Some(mesh) = in_time(controls.next()?).await {
             break mesh;
         }
     };
     let reports = |name: &str| mesh.clusters.iter().any(|cluster| cluster.name == name && cluster.reporting);
     let others = join_all(controls.filter(|control| !reports(&control.cluster)).map(in_time)).await;
-    for mut other in others.into_iter().flatten() {
-        // A cluster that was reinstalled knows no mesh, so one that misses it speaks for the whole. An ejected cluster
-        // also misses the first one, which then still has its other members.
-        if mesh.clusters.len() <= 1 && has_cluster(&other, &mesh.observer) {
-            std::mem::swap(&mut mesh, &mut other);
-        }
+    Some(others.into_iter().flatten().fold(mesh, combine))
+}
+
+/// Returns the view that speaks for the mesh, with what the other view adds.
+fn combine(mut mesh: Mesh, mut other: Mesh) -> Mesh {
+    // A cluster that was reinstalled knows no mesh, so one that misses it speaks for the whole.
+    let is_reinstalled = mesh.clusters.len() <= 1 && has_cluster(&other, &mesh.observer) && !is_ejected(&other, &mesh);
+    if is_reinstalled || is_ejected(&mesh, &other) {
+        std::mem::swap(&mut mesh, &mut other);
+    }
+    if is_ejected(&other, &mesh) {
+        // To an ejected cluster all members look down, which says nothing about the mesh.
+        let own = other.summary.problems.into_iter().filter(|problem| problem.kind == ProblemKind::TakenOver);
+        mesh.summary.problems.extend(own);
+        let detail = format!("{} {} runs, but is not a member of the mesh.", mesh.summary.detail, other.observer);
+        mesh.summary.detail = detail.trim_start().to_owned();
+    } else {
         merge(&mut mesh.summary, other.summary);
     }
-    Some(mesh)
+    mesh
+}
+
+/// Returns true if the observer of `view` still counts the observer of `members` as a member, but not the reverse.
+fn is_ejected(view: &Mesh, members: &Mesh) -> bool {
+    // A member that is left alone looks like one that was reinstalled. Only what it tells the other cluster differs.
+    let is_told = view.summary.problems.iter().any(|problem| problem.kind == ProblemKind::TakenOver);
+    has_cluster(view, &members.observer)
+        && !has_cluster(members, &view.observer)
+        && (members.clusters.len() > 1 || is_told)
 }
 
 fn has_cluster(mesh: &Mesh, name: &str) -> bool {
@@ -127,7 +147,42 @@ pub fn printable(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use isthmus_dashboard::api::Cluster;
+
     use super::*;
+
+    /// Returns the view of the first of these members.
+    fn view(members: &[&str], summary: Situation) -> Mesh {
+        let mut mesh = Mesh::default();
+        mesh.observer = members[0].into();
+        mesh.clusters = members.iter().map(|name| Cluster { name: (*name).into(), ..Cluster::default() }).collect();
+        mesh.summary = summary;
+        mesh
+    }
+
+    #[test]
+    fn the_members_speak_for_the_mesh_after_an_ejection_whoever_is_asked_first() {
+        use ProblemKind::{NoPath, TakenOver};
+        for members in [&["east"][..], &["east", "west"]] {
+            let of_members = view(members, situation(Level::Ok, "All is well.", &[]));
+            let alone = situation(Level::Warning, "north is alone.", &[(TakenOver, "north"), (NoPath, "east")]);
+            let of_ejected = view(&[&["north"], members].concat(), alone);
+            for mesh in [combine(of_members.clone(), of_ejected.clone()), combine(of_ejected, of_members)] {
+                assert_eq!((mesh.observer.as_str(), mesh.summary.level), ("east", Level::Ok));
+                let expected = "All is well.\nnorth runs, but is not a member of the mesh.\n! TakenOver north\n\n";
+                assert_eq!(render(Some(&mesh.summary)), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn a_cluster_that_misses_a_reinstalled_one_speaks_for_the_mesh() {
+        let of_reinstalled = view(&["east"], situation(Level::Ok, "east is healthy.", &[]));
+        let of_member = view(&["west", "east"], situation(Level::Warning, "east is down.", &[]));
+        for mesh in [combine(of_reinstalled.clone(), of_member.clone()), combine(of_member, of_reinstalled)] {
+            assert_eq!((mesh.observer.as_str(), mesh.summary.headline.as_str()), ("west", "east is down."));
+        }
+    }
 
     fn situation(level: Level, headline: &str, problems: &[(ProblemKind, &str)]) -> Situation {
         let problem = |(kind, cluster): &(ProblemKind, &str)| {
