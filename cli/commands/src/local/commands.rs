@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::ProcessArgs;
+use isthmus_dashboard::api::overview::{Mesh, Situation};
 use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
     state::StateDir,
@@ -51,10 +52,25 @@ pub async fn stop_mesh(state: &StateDir) -> Result<String> {
 
 /// Runs `isthmus status`.
 pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
-    let mut response = command_socket::send_command(state, &MeshCommand::Status).await?;
+    let response = command_socket::send_command(state, &MeshCommand::Status).await?;
+    let mesh = headline::find(&MeshTarget::Local(state.clone())).await;
+    match describe(response, mesh, output)? {
+        Description::Document(document) => stdout::write_line(document),
+        Description::Tables { situation, tables } => headline::print_with(situation.as_ref(), &tables),
+    }
+    Ok(())
+}
+
+/// What `isthmus status` prints.
+enum Description {
+    Document(String),
+    Tables { situation: Option<Situation>, tables: String },
+}
+
+/// `response` is that of `isthmus up`, and `mesh` is what control says.
+fn describe(mut response: Value, mut mesh: Option<Mesh>, output: OutputArgs) -> Result<Description> {
     // Only the table needs this type. JSON is passed on even if the mesh runs a release whose status does not fit it.
     let status = serde_json::from_value::<Status>(response.clone());
-    let mut mesh = headline::find(&MeshTarget::Local(state.clone())).await;
     if let Some(mesh) = &mut mesh
         && let Ok(status) = &status
     {
@@ -68,10 +84,9 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
                 fields.insert("public_zones".into(), serde_json::to_value(&mesh.public_zones)?);
             }
         }
-        stdout::write_line(output.document(&response)?);
-        return Ok(());
+        return Ok(Description::Document(output.document(&response)?));
     }
-    let status = status?;
+    let status = status.context("the status cannot be read, so the mesh may run another release; use -o json")?;
     let processes = status.clusters.iter().flat_map(|cluster| &cluster.processes);
     let rows = Value::Array(processes.map(serde_json::to_value).collect::<Result<_, _>>()?);
     let columns: [table::Column; 8] = [
@@ -85,8 +100,8 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
         ("RESTARTS", |row| table::field(row, "restarts")),
     ];
     let names = mesh.as_ref().map(public_names::render).unwrap_or_default();
-    headline::print_with(situation, &(live_view::render(&status) + &names + &table::render(&rows, &columns)? + "\n"));
-    Ok(())
+    let tables = live_view::render(&status) + &names + &table::render(&rows, &columns)? + "\n";
+    Ok(Description::Tables { situation: situation.cloned(), tables })
 }
 
 /// Runs `isthmus cluster kill`.
@@ -122,4 +137,26 @@ async fn change_processes(
     let noun = if count == 1 { "process" } else { "processes" };
     stdout::write_line(format_args!("{outcome} {count} {noun} of {cluster}"));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_output::OutputFormat;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_status_that_cannot_be_parsed_is_passed_on_as_json_and_is_an_error_as_a_table() {
+        let response = json!({ "mesh": "mesh.test", "clusters": { "of": "a later release" } });
+        let mut mesh = Mesh::default();
+        mesh.summary.headline = "All is well.".into();
+        let described = describe(response.clone(), Some(mesh), OutputArgs { output: OutputFormat::Json });
+        let Ok(Description::Document(document)) = described else { panic!("there is no document") };
+        let document: Value = serde_json::from_str(&document).unwrap();
+        assert_eq!(document["clusters"], response["clusters"]);
+        assert_eq!(document["summary"]["headline"], "All is well.");
+        let error = describe(response, None, OutputArgs { output: OutputFormat::Table }).err().unwrap();
+        assert!(error.to_string().contains("use -o json"), "{error}");
+    }
 }
