@@ -48,6 +48,7 @@ use super::{
     node_agent::report::Report,
     prerequisites::{self, Prerequisites},
     problems, udp_buffers,
+    waiting_sidecars::{self, WaitingSidecar},
 };
 
 /// Time for a cluster that has just joined to connect to the others.
@@ -111,6 +112,8 @@ pub struct InstalledMesh {
     pub namespaces: Vec<Value>,
     /// The pods of all namespaces.
     pub pods: Vec<Value>,
+    /// The sidecars that cannot reach control.
+    pub waiting_sidecars: Vec<WaitingSidecar>,
     /// The configurations of the mesh's webhooks.
     pub webhooks: Vec<Value>,
     /// Responses of the federation member and of control.
@@ -333,6 +336,7 @@ async fn collect_installed(
             .into_iter()
             .filter(|map| text_at(map, "/metadata/name") == roots_configmap::CONFIGMAP_NAME)
             .collect(),
+        waiting_sidecars: waiting_sidecars::find(collector.objects, &pods).await,
         pods,
         exposure: collect_exposure(collector, prerequisites, &status).await,
         udp_buffer_bytes: smallest_udp_buffer(target, &system).await,

@@ -27,6 +27,7 @@
 //! | `injection` | the injection webhook, and sidecars that are missing or outdated |
 //! | `istio_objects` | objects of root namespaces, unsupported kinds, and labels of nodes |
 //! | `sidecar_startup`, `image_pull` | sidecars that do not start; images that cannot be pulled |
+//! | `waiting_sidecars` | sidecars that run, but cannot reach control |
 //! | `loopback` | applications that see their callers at a loopback address |
 //! | `node_agent` | pods that wait for the node agent, nodes without one, and its CNI plugin |
 //! | `ambient` | ambient pods that are not enrolled, and the proxies of their nodes |
@@ -53,6 +54,8 @@ mod finding;
 mod host;
 mod image_pull;
 mod injection;
+#[doc(hidden)]
+pub mod internal;
 mod istio_objects;
 mod leftovers;
 mod live;
@@ -71,6 +74,7 @@ mod sidecar_startup;
 mod test_pod;
 mod trust;
 mod udp_buffers;
+mod waiting_sidecars;
 mod zones;
 
 use anyhow::{Result, bail};
@@ -155,6 +159,7 @@ async fn kubernetes_findings(target: &MeshTarget, args: &CheckArgs) -> Result<Ve
             findings.extend(certificates::findings(&installed.certificates, clock::now()));
             findings.extend(injection::findings(installed, &facts.environment));
             findings.extend(sidecar_startup::findings(&installed.pods));
+            findings.extend(installed.waiting_sidecars.iter().map(waiting_sidecars::WaitingSidecar::finding));
             findings.extend(loopback::finding(&installed.pods));
             findings.extend(mesh_status::findings(&installed.status, &injection::pod_names(&installed.pods)));
             findings.extend(problems::findings(&installed.status, true));

@@ -39,11 +39,12 @@ use self::{
 use crate::{
     collect::Facts,
     finding::{Finding, Severity},
+    waiting_sidecars,
 };
 
 const SUBJECT: &str = "Test pods";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for endpoints and names to spread once all pods are ready. A failure counts only if it outlasts this time.
+/// The time for endpoints and names to spread once all pods have started. A failure counts only if it outlasts this time.
 const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// Runs the test pods, and deletes them.
@@ -108,7 +109,7 @@ async fn test(
         }
     }
     let started_at = Instant::now();
-    let mut ready_at = None;
+    let mut settling_since = None;
     loop {
         sleep(POLL_INTERVAL).await;
         let observations = try_join_all(plan.pods.iter().map(|pod| observe(objects, plan, pod))).await?;
@@ -116,10 +117,9 @@ async fn test(
         if findings.iter().all(|finding| finding.severity < Severity::Warning) {
             return Ok(findings);
         }
-        if ready_at.is_none() && observations.iter().all(Observation::is_ready) {
-            ready_at = Some(Instant::now());
-        }
-        if ready_at.map_or(started_at.elapsed() > plan.start_timeout, |at| at.elapsed() > SETTLE_TIME) {
+        let have_started = observations.iter().all(Observation::has_started);
+        settling_since = have_started.then(|| settling_since.unwrap_or_else(Instant::now));
+        if settling_since.map_or(started_at.elapsed() > plan.start_timeout, |at| at.elapsed() > SETTLE_TIME) {
             // Without the Events, a finding still has the status of its pod.
             let events = objects.list(&ObjectKind::new("v1", "Event"), Some(plan.namespace), "").await;
             return Ok(judge::findings(&observations, &events.unwrap_or_default(), plan.expects_zone));
@@ -134,7 +134,8 @@ async fn observe<'a>(
 ) -> Result<Observation<'a>, ObjectError> {
     let reference = plan.reference("Pod", pod);
     let object = objects.find(&reference).await?.unwrap_or_default();
-    let mut observation = Observation { pod, object, report: None };
+    let sidecar_failure = waiting_sidecars::reason_of(objects, &object).await;
+    let mut observation = Observation { pod, object, report: None, sidecar_failure };
     if observation.is_ready() {
         observation.report = serde_json::from_str(&objects.log(&reference, CONTAINER, 1, false).await?).ok();
     }

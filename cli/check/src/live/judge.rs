@@ -8,7 +8,10 @@ use super::{
     plan::{Mode, TestPod},
     report::{Call, Outcome, Report},
 };
-use crate::finding::{Finding, shorten};
+use crate::{
+    finding::{Finding, shorten},
+    waiting_sidecars,
+};
 
 const SOCKET_REMEDY: &str = "turn off load balancing in the sockets of pods: set socketLB.hostNamespaceOnly=true in \
                              Cilium, or bpfConnectTimeLoadBalancing=Disabled in Calico's FelixConfiguration";
@@ -21,11 +24,18 @@ pub struct Observation<'a> {
     pub object: Value,
     /// The last report, if the pod is ready.
     pub report: Option<Report>,
+    /// What its sidecar says while it cannot reach control.
+    pub sidecar_failure: Option<String>,
 }
 
 impl Observation<'_> {
     pub fn is_ready(&self) -> bool {
         has_condition(&self.object, "Ready")
+    }
+
+    /// Returns true if it waits for no node and no image any more, so that a long timeout would not help.
+    pub fn has_started(&self) -> bool {
+        self.is_ready() || self.sidecar_failure.is_some()
     }
 }
 
@@ -34,6 +44,9 @@ pub fn findings(observations: &[Observation<'_>], events: &[Value], expects_zone
     let judge = |observation: &Observation<'_>| {
         let pod = observation.pod;
         let subject = format!("Test pod ({})", describe(pod));
+        if let Some(failure) = &observation.sidecar_failure {
+            return Finding::error(subject, format!("its sidecar {failure}")).remedy(waiting_sidecars::REMEDY);
+        }
         let Some(report) = &observation.report else {
             return Finding::error(subject, format!("it did not start: {}", shorten(&obstacle(observation, events))))
                 .remedy("correct that cause and the findings above, or allow more time with --timeout");

@@ -26,7 +26,9 @@ fn observe<'a>(pods: &'a [TestPod], outcome: &Outcome, has_zone: bool) -> Vec<Ob
         calls: Ok(vec![Call { address: [10, 96, 0, 7].into(), outcome: outcome.clone() }]),
     };
     let object = json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } });
-    pods.iter().map(|pod| Observation { pod, object: object.clone(), report: Some(report.clone()) }).collect()
+    pods.iter()
+        .map(|pod| Observation { pod, object: object.clone(), report: Some(report.clone()), sidecar_failure: None })
+        .collect()
 }
 
 #[test]
@@ -81,11 +83,25 @@ fn a_pod_outside_the_mesh_needs_the_zone_only_if_it_is_set_up() {
 fn a_pod_that_does_not_start_has_its_event_and_its_caller_is_not_blamed() {
     let pods = pods();
     let mut observations = observe(&pods, &Outcome::Failed("no endpoint".into()), true);
-    observations[1] = Observation { pod: &pods[1], object: json!({}), report: None };
+    observations[1] = Observation { pod: &pods[1], object: json!({}), report: None, sidecar_failure: None };
     let event = json!({
         "type": "Warning", "involvedObject": { "name": pods[1].name }, "reason": "FailedCreatePodSandBox", "message": "no shell",
     });
     let findings = judge::findings(&observations, &[event], false);
     assert_eq!(findings[0].severity, Severity::Note);
     assert_eq!(findings[1].message, "it did not start: FailedCreatePodSandBox: no shell");
+}
+
+#[test]
+fn a_sidecar_that_cannot_reach_control_gives_its_own_reason_and_is_not_waited_for() {
+    let pods = pods();
+    let mut observation = Observation { pod: &pods[0], object: json!({}), report: None, sidecar_failure: None };
+    assert!(!observation.has_started());
+    observation.sidecar_failure = Some("cannot reach control at control:15012: timed out".into());
+    assert!(observation.has_started());
+    let event = json!({
+        "type": "Warning", "involvedObject": { "name": pods[0].name }, "reason": "Unhealthy", "message": "Startup probe failed",
+    });
+    let findings = judge::findings(&[observation], &[event], false);
+    assert_eq!(findings[0].message, "its sidecar cannot reach control at control:15012: timed out");
 }
