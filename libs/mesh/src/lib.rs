@@ -38,6 +38,8 @@ pub mod hash;
 pub mod header_name;
 pub mod ingress_settings;
 pub mod interception;
+#[doc(hidden)]
+pub mod internal;
 pub mod json_size;
 pub mod jwt;
 pub mod model;
