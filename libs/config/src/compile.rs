@@ -52,6 +52,7 @@ mod filters;
 pub mod finding;
 pub mod finding_list;
 mod gateway_api;
+mod gateway_scope;
 pub mod ingress;
 mod inputs;
 mod istio_resources;

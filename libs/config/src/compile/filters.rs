@@ -20,6 +20,7 @@ use isthmus_mesh::{
     model::{Resource, filter::Filters},
 };
 
+use self::targets::AtIngress;
 use super::{
     finding::Kind,
     inputs::{located::Located, mesh_config::mesh_config, root_namespaces::RootNamespaces},
@@ -30,6 +31,8 @@ use crate::resource::{Body, guard::consequence};
 
 /// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
 const MAX_BYTES: usize = 512 * 1024;
+/// Bytes of the guards that all namespaces have for the shared ingress. No namespace can use more than [`MAX_BYTES`] of it.
+const MAX_SHARED_BYTES: usize = 8 << 20;
 
 pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let config = mesh_config(sources.objects, &mut vec![]).unwrap_or(&sources.local_cluster.mesh_config);
@@ -37,16 +40,27 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let mut objects: Vec<_> = sources.objects.shared().filter(|located| priority(located).is_some()).collect();
     objects.sort_by_key(|located| (priority(located), roots.rank(located.namespace()), precedence(located)));
     envoy_filter::switches::check_names(&objects, &mut output.findings);
-    let mut namespaces = BTreeMap::<Option<&str>, (Vec<_>, usize)>::new();
+    let mut namespaces = BTreeMap::<Option<&str>, Vec<_>>::new();
+    // The guards for the shared ingress are sent with the filters of the mesh, but count for the namespace that wrote them.
+    let mut bytes_by_namespace = BTreeMap::<Option<&str>, usize>::new();
+    let mut shared_bytes_by_namespace = BTreeMap::<&str, usize>::new();
+    let mut shared_bytes = 0;
     let called_clusters = scripts::quoted_texts(objects.iter().copied());
     let mut with_scripts = vec![];
     let mut positions = vec![];
     for located in objects {
         let own = located.namespace();
         let namespace = targets::namespace(located, &roots);
-        let (filters, bytes) = namespaces.entry(namespace).or_default();
+        let filters = namespaces.entry(namespace).or_default();
+        let mut at_ingress = AtIngress::new(located, &roots, &sources.reader);
+        output.findings.extend(at_ingress.as_mut().and_then(|own| own.overreach.take()));
+        let at_ingress = at_ingress.as_ref();
+        let bytes = match at_ingress {
+            Some(_) => shared_bytes_by_namespace.entry(own).or_default(),
+            None => bytes_by_namespace.entry(namespace).or_default(),
+        };
         if located.object.source.is_partial {
-            denial::add(located, sources.objects, filters, bytes);
+            denial::add(located, at_ingress, sources.objects, filters, bytes);
             continue;
         }
         let compiled = match &located.object.body {
@@ -62,7 +76,10 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
                 })
             }
             Body::TrafficExtension(spec) => {
-                let compiled = traffic_extension::filters(located, spec, sources.objects, &mut output.findings);
+                let mut compiled = traffic_extension::filters(located, spec, sources.objects, &mut output.findings);
+                for filter in &mut compiled {
+                    filter.conditions.extend(at_ingress.into_iter().flat_map(|own| own.conditions.iter().cloned()));
+                }
                 Ok(scripts::complete(located, compiled))
             }
             _ => continue,
@@ -73,8 +90,13 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
                 let reason = format!("with it, the filters of {own} exceed {} KiB; use fewer rules", MAX_BYTES / 1024);
                 Some(("spec".into(), reason))
             }
+            Ok((size, _)) if at_ingress.is_some() && shared_bytes + size > MAX_SHARED_BYTES => {
+                let limit = MAX_SHARED_BYTES >> 20;
+                Some(("spec".into(), format!("with it, the guards for all Gateways exceed {limit} MiB; use fewer")))
+            }
             Ok((size, new)) => {
                 *bytes += size;
+                shared_bytes += at_ingress.map_or(0, |_| size);
                 if new.iter().any(|filter| filter.action.is_of_scripts()) {
                     let ambient = namespace.and_then(|_| script_coverage::report_ambient_pods(located, &new, sources));
                     output.findings.extend(ambient);
@@ -90,7 +112,7 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
             }
         };
         if let Some((field, mut reason)) = refusal {
-            denial::add(located, sources.objects, filters, bytes);
+            denial::add(located, at_ingress, sources.objects, filters, bytes);
             if let Some(guard) = located.object.guard() {
                 let denied = if guard.connections.is_some() { consequence::WORKLOADS } else { consequence::REQUESTS };
                 reason = format!("{reason}. Until then, {denied}");
@@ -100,14 +122,14 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     }
     let accepted: Vec<_> = positions
         .into_iter()
-        .filter_map(|(located, namespace, range)| Some((located, namespaces.get(&namespace)?.0.get(range)?)))
+        .filter_map(|(located, namespace, range)| Some((located, namespaces.get(&namespace)?.get(range)?)))
         .collect();
     references::report(&accepted, &sources.reader, &mut output.findings);
     scripts::report_unknown_clusters(&with_scripts, &mut output.findings);
     for (namespace, denial) in scripts::check_named_sources(&with_scripts, &mut output.findings) {
-        namespaces.entry(namespace).or_default().0.push(denial);
+        namespaces.entry(namespace).or_default().push(denial);
     }
-    for (namespace, (filters, _)) in namespaces.into_iter().filter(|(_, (filters, _))| !filters.is_empty()) {
+    for (namespace, filters) in namespaces.into_iter().filter(|(_, filters)| !filters.is_empty()) {
         output.resources.push(Resource::Filters(Filters::new(namespace.map(Into::into), filters)));
     }
 }

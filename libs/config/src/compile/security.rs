@@ -7,6 +7,7 @@ mod coverage;
 mod mesh_resource;
 mod peers;
 mod policies;
+mod scoped;
 mod targets;
 mod waypoint_plan;
 mod waypoint_stage;
@@ -20,6 +21,7 @@ use isthmus_mesh::{
         ingress::OwnGateways,
         security::{Security, Settings},
     },
+    name::SYSTEM_NAMESPACE,
     telemetry::MeshConfig,
 };
 
@@ -32,8 +34,8 @@ use self::{
 };
 pub use super::authorization;
 use super::{
-    Finding,
-    inputs::{local_objects::NamespacePolicies, named::ISTIO_GATEWAY, root_namespaces::RootNamespaces},
+    Finding, gateway_scope,
+    inputs::{local_objects::NamespacePolicies, root_namespaces::RootNamespaces},
     routing::precedence::precedence,
     shared_sources::Outdated,
 };
@@ -44,8 +46,8 @@ pub(super) struct Scopes {
     settings: Settings,
     /// The mesh comes first.
     scopes: BTreeMap<Option<String>, Scope>,
-    /// Says that the policies for the shared ingress are too large.
-    overflow: Option<Finding>,
+    /// Says whose policies for the shared ingress are too large.
+    overflow: Vec<Finding>,
     /// The version of the waypoints that the plans were made from.
     waypoints_version: u64,
     /// The service accounts of the ingresses, if there is any waypoint.
@@ -92,8 +94,8 @@ impl Scopes {
         }
         // Besides its plan, a namespace with waypoints depends on the ingresses.
         let are_plans_outdated = self.update_ingresses(lookup, gateways);
-        // A guard that closes all ingresses finds their labels in the Gateways.
-        let has_new_gateways = outdated.named.changed.keys().any(|id| id.kind == ISTIO_GATEWAY);
+        // A guard that closes all ingresses finds their labels in the Gateways, and one at the shared ingress its hosts.
+        let has_new_gateways = outdated.named.changed.keys().any(|id| gateway_scope::KINDS.contains(&id.kind));
         let outdated = &Outdated { objects: outdated.objects || has_new_gateways, ..*outdated };
         let mut changes = vec![];
         let mut is_mesh_outdated = has_new_settings;
@@ -113,7 +115,10 @@ impl Scopes {
                     output.findings.extend(waypoint_stage::add(namespace, &scope.plan, &self.ingresses, own));
                     changes.push(change(name.clone(), output.own));
                 }
-                is_mesh_outdated |= scope.for_mesh != output.mesh;
+                // The join also reads which ALLOW policies select the ingress, and for which visitors.
+                let may_select_ingress =
+                    name.as_deref() == Some(SYSTEM_NAMESPACE) || output.mesh != Security::default();
+                is_mesh_outdated |= may_select_ingress || scope.for_mesh != output.mesh;
                 scope.for_mesh = output.mesh;
                 scope.findings = output.findings;
             }
@@ -122,7 +127,7 @@ impl Scopes {
             }
         }
         if is_mesh_outdated {
-            let (mesh, overflow) = mesh_resource::join(&self.settings, self.parts());
+            let (mesh, overflow) = mesh_resource::join(&self.settings, &Vec::from_iter(self.parts()), gateways);
             self.overflow = overflow;
             changes.push(change(None, mesh));
         }
@@ -142,7 +147,7 @@ impl Scopes {
     fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         let scopes = self.scopes.iter();
         scopes.map(|(name, scope)| Part {
-            is_root: name.is_none(),
+            namespace: name.as_deref(),
             content: &scope.for_mesh,
             bytes: scope.for_mesh_bytes,
             policies: &scope.policies,

@@ -11,7 +11,8 @@ use isthmus_mesh::{
 use super::{
     MAX_BYTES,
     envoy_filter::{self, ALL_DIRECTIONS},
-    targets, traffic_extension,
+    targets::{self, AtIngress},
+    traffic_extension,
 };
 use crate::{
     compile::inputs::{local_objects::LocalObjects, located::Located},
@@ -22,17 +23,26 @@ use crate::{
 const MAX_BYTES_WITH_DENIALS: usize = MAX_BYTES + 64 * 1024;
 
 /// Adds the denials of a refused object to the filters of its namespace, which have `bytes`.
-pub(super) fn add(located: &Located, objects: &LocalObjects, filters: &mut Vec<Filter>, bytes: &mut usize) {
+pub(super) fn add(
+    located: &Located,
+    at_ingress: Option<&AtIngress>,
+    objects: &LocalObjects,
+    filters: &mut Vec<Filter>,
+    bytes: &mut usize,
+) {
     let Some(guard) = located.object.guard().filter(|_| *bytes <= MAX_BYTES_WITH_DENIALS) else { return };
     let mut scopes: Vec<_> = guard.requests.iter().flat_map(scopes).collect();
     scopes.dedup();
     for labels in targets::selectors(located, &guard.selection, objects, &mut vec![]) {
         for (conditions, directions) in &scopes {
-            let filter = denial(located, labels.clone(), directions.clone(), conditions.clone());
+            let mut filter = denial(located, labels.clone(), directions.clone(), conditions.clone());
+            filter.conditions.extend(at_ingress.into_iter().flat_map(|own| own.conditions.iter().cloned()));
             *bytes += json_size(&filter);
             if *bytes > MAX_BYTES_WITH_DENIALS {
                 // One denial of everything stands for the rest of this object and for all later ones.
-                return filters.push(denial(located, BTreeMap::new(), ALL_DIRECTIONS.into(), vec![]));
+                let labels = at_ingress.map(|_| targets::shared_ingress()).unwrap_or_default();
+                let conditions = at_ingress.map(|own| own.of_namespace.clone()).unwrap_or_default();
+                return filters.push(denial(located, labels, ALL_DIRECTIONS.into(), conditions));
             }
             filters.push(filter);
         }

@@ -6,11 +6,15 @@ use isthmus_mesh::{
 };
 use serde::Serialize;
 
-use super::{peers, targets::Resolved};
+use super::{
+    peers, scoped,
+    targets::{Resolved, shared_ingress},
+};
 use crate::{
     compile::{
         authorization::{self, DRY_RUN, is_dry_run},
         finding::{Finding, Kind},
+        gateway_scope::GatewayScope,
         inputs::located::Located,
     },
     resource::{
@@ -64,7 +68,25 @@ pub(super) fn compile(scope: Option<&str>, policies: &[Resolved], settings: &Set
             compiler.deny(policy, &format!("with it, the policies of its namespace exceed {} MiB", MAX_BYTES >> 20));
         }
     }
+    if compiler.denies_whole_scope {
+        // The shared ingress is no workload of the namespace.
+        compiler.output.mesh.authorization.extend(denial_at_ingress(policies).map(|(_, denial)| denial));
+    }
     compiler.output
+}
+
+/// Returns one denial for the Gateways of all policies that are for the shared ingress, in the name of the newest policy.
+pub(super) fn denial_at_ingress(policies: &[Resolved]) -> Option<(&Located, Targeted<AuthorizationPolicy>)> {
+    let ingress = shared_ingress();
+    let at_ingress: Vec<_> = policies.iter().filter(|policy| policy.targets.contains(&ingress)).collect();
+    let located = &at_ingress.last()?.located;
+    let mut policy = AuthorizationPolicy::deny_all(located.namespace(), &located.object.metadata.name);
+    if at_ingress.iter().all(|policy| policy.scope.is_some()) {
+        let mut all = GatewayScope::default();
+        at_ingress.iter().flat_map(|policy| &policy.scope).for_each(|scope| all.add(scope));
+        policy = scoped::limit(&policy, &all);
+    }
+    Some((located, Targeted { targets: vec![ingress], policy }))
 }
 
 impl Compiler<'_> {
@@ -77,8 +99,7 @@ impl Compiler<'_> {
         match spec {
             SecuritySpec::Authorization(spec) => {
                 let policy = self.authorization(located, spec);
-                self.reserve(&(targets, &policy), MAX_BYTES)?;
-                self.distribute(targets, &policy, |security| &mut security.authorization);
+                self.add_authorization(resolved, &policy, MAX_BYTES)?;
             }
             SecuritySpec::Request(spec) => {
                 for (field, reason) in spec.warnings() {
@@ -122,14 +143,32 @@ impl Compiler<'_> {
         policy
     }
 
-    fn deny(&mut self, Resolved { located, targets, .. }: &Resolved, cause: &str) {
+    /// Adds a policy for its targets, if it fits into the limit.
+    fn add_authorization(
+        &mut self,
+        Resolved { targets, scope, .. }: &Resolved,
+        policy: &AuthorizationPolicy,
+        limit: usize,
+    ) -> Result<(), TooLarge> {
+        let growth = scope.as_ref().map_or(0, |scope| scoped::growth(policy, scope));
+        self.reserve(&(targets, policy), limit.saturating_sub(growth))?;
+        self.bytes += growth;
+        let ingress = shared_ingress();
+        let mut targets = targets.clone();
+        if let Some(scope) = scope.as_ref().filter(|_| targets.contains(&ingress)) {
+            targets.retain(|target| *target != ingress);
+            self.distribute(&[ingress], &scoped::limit(policy, scope), |security| &mut security.authorization);
+        }
+        self.distribute(&targets, policy, |security| &mut security.authorization);
+        Ok(())
+    }
+
+    fn deny(&mut self, resolved @ Resolved { located, targets, .. }: &Resolved, cause: &str) {
         let Some(denial) = authorization::replacement(located) else {
             return self.report(located, Kind::FullyInvalid, "spec", format!("{cause}, and a dry run denies nothing"));
         };
-        let fits = self.reserve(&(targets, &denial), MAX_BYTES_WITH_DENIALS).is_ok();
-        if fits {
-            self.distribute(targets, &denial, |security| &mut security.authorization);
-        } else if !std::mem::replace(&mut self.denies_whole_scope, true) {
+        let fits = self.add_authorization(resolved, &denial, MAX_BYTES_WITH_DENIALS).is_ok();
+        if !fits && !std::mem::replace(&mut self.denies_whole_scope, true) {
             self.distribute(&[Target::default()], &denial, |security| &mut security.authorization);
         }
         // The guard in whose place this policy denies has a finding of its own.

@@ -16,8 +16,10 @@ use crate::{
         Workload,
         finding::{Finding, Kind},
         gateway_api::status::{GATEWAY_LABEL, Status, StatusMap},
+        gateway_scope::GatewayScope,
         inputs::{
-            gateway_names, local_objects::LocalObjects, located::Located, named::ISTIO_GATEWAY, workloads::Workloads,
+            dependencies::Reader, gateway_names, local_objects::LocalObjects, located::Located, named::ISTIO_GATEWAY,
+            workloads::Workloads,
         },
         service::compiled_service::Services,
         waypoints::{Subject, Waypoints, selector_of},
@@ -27,6 +29,7 @@ use crate::{
         gateway_api::{GROUP, Spec},
         istio::{
             policy_target::{Selection, TargetKind, TargetRef},
+            security::SecuritySpec,
             waypoint,
         },
         kubernetes::{ServiceSpec, TargetPort},
@@ -43,6 +46,8 @@ pub(super) struct Resolved {
     /// True if `targets` depend on other objects.
     pub(super) has_references: bool,
     pub(super) targets: Vec<Target>,
+    /// The visitors that it is for, if the shared ingress is among its targets. `None`: all of them.
+    pub(super) scope: Option<GatewayScope>,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -63,11 +68,15 @@ impl Resolved {
             Body::Security(spec) => spec.selection(),
             _ => Selection::default(),
         };
-        let (mut targets, mut findings) = (vec![], vec![]);
+        let mut targets = vec![];
+        let mut findings = vec![];
+        let mut shared_gateways = vec![];
+        let mut shared_field = None;
         let is_for_filter = located.object.guard().is_some_and(|guard| guard.connections.is_none());
         for (field, reference) in selection.targets() {
             if *reference == TargetRef::unreadable() {
                 targets.extend(lookup.all_targets(located.namespace()));
+                shared_gateways.extend(lookup.shared_gateways(located.namespace()));
                 continue;
             }
             // The proxies of a Gateway get the filter or its denial, and a waypoint takes this policy by itself.
@@ -76,8 +85,9 @@ impl Resolved {
             }
             match lookup.find(reference, located.namespace(), is_root) {
                 Ok(found) if reference.kind == "Gateway" && found == [shared_ingress()] => {
-                    let reason = "without Kubernetes one ingress serves all Gateways, so the policy is for all of them";
-                    findings.push(located.finding(Kind::Unsupported, field, reason.into()));
+                    let name = format!("{}/{}", located.namespace(), reference.name);
+                    shared_gateways.extend(lookup.objects.gateways().get(&name));
+                    shared_field.get_or_insert(field);
                     targets.extend(found);
                 }
                 Ok(found) => targets.extend(found),
@@ -88,6 +98,14 @@ impl Resolved {
                 }
             }
         }
+        // The rules for tokens have no conditions, so they cannot be limited to some hosts.
+        let can_be_limited = !matches!(located.object.body, Body::Security(SecuritySpec::Request(_)));
+        let reader = Reader::new(lookup.objects.named());
+        let scope = (!shared_gateways.is_empty())
+            .then(|| GatewayScope::of_guard(located, is_root, &shared_gateways, &reader))
+            .flatten();
+        let overreach = GatewayScope::overreach(scope.as_ref().filter(|_| can_be_limited));
+        findings.extend(shared_field.zip(overreach).map(|(field, why)| located.finding(Kind::Unsupported, field, why)));
         let has_references = selection.targets().next().is_some();
         let labels = selection.selector.match_labels;
         // An invalid policy may have both.
@@ -101,7 +119,7 @@ impl Resolved {
         // No workload has such a label, and a proxy would take it for a binding to a waypoint.
         targets.retain(|target| !has_reserved_label(&target.labels));
         targets.dedup();
-        Self { located: located.clone(), has_references: has_references || closes_ingresses, targets, findings }
+        Self { located: located.clone(), has_references: has_references || closes_ingresses, targets, scope, findings }
     }
 
     /// Returns true if a target selects a workload of the policy's scope.
@@ -142,11 +160,16 @@ impl Lookup<'_> {
 
     /// Returns the workloads of a namespace, and the proxies of its Gateways.
     fn all_targets(&self, namespace: &str) -> Vec<Target> {
-        let gateways = self.objects.gateways().range(format!("{namespace}/")..).map(|(_, gateway)| gateway);
-        let own = gateways.take_while(|gateway| gateway.namespace() == namespace);
         // On Kubernetes these proxies are among the workloads.
-        let mut of_files = own.filter(|one| !one.is_from_api_server() && waypoint::spec_of(&one.object).is_none());
-        std::iter::once(Target::default()).chain(of_files.find_map(|gateway| self.proxies_of(gateway))).collect()
+        let ingress = self.shared_gateways(namespace).find_map(|gateway| self.proxies_of(gateway));
+        std::iter::once(Target::default()).chain(ingress).collect()
+    }
+
+    /// Returns the Gateways of a namespace that have no proxies of their own.
+    fn shared_gateways(&self, namespace: &str) -> impl Iterator<Item = &Located> {
+        let gateways = self.objects.gateways().range(format!("{namespace}/")..).map(|(_, gateway)| gateway);
+        let own = gateways.take_while(move |gateway| gateway.namespace() == namespace);
+        own.filter(|one| !one.is_from_api_server() && waypoint::spec_of(&one.object).is_none())
     }
 
     /// Returns the mesh's own gateways and the proxies of all Gateways, in one namespace or in all.

@@ -1,6 +1,7 @@
 //! Security policies: which workloads and ports they apply to, and what is reported about them.
 
 mod invalid;
+mod shared_ingress;
 
 use isthmus_config::compile::{Compilation, Compiled, SidecarState, finding::Kind};
 use isthmus_mesh::model::{

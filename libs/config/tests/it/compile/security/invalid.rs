@@ -100,25 +100,6 @@ fn a_policy_beyond_the_size_limit_denies_what_it_selects() {
     assert!(compiled.findings[0].reason.contains("exceed 6 MiB"), "{:?}", compiled.findings);
 }
 
-#[test]
-fn too_many_policies_for_the_shared_ingress_deny_its_requests() {
-    let paths = format!("/{},", "a".repeat(1000)).repeat(100);
-    let target = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]";
-    let spec = format!("{target}, action: DENY, rules: [{{to: [{{operation: {{paths: [{paths}]}}}}]}}]");
-    let team = |namespace: &str| {
-        let policies = (0..20).map(|index| policy(&format!("{namespace}/p{index}"), &spec));
-        Vec::from_iter(policies.chain([GATEWAY.replace("shop", namespace)])).join("---\n")
-    };
-    let denies_all = |compiled: &Compiled| compiled.findings.iter().any(|finding| finding.kind == Kind::DeniesAll);
-    assert!(!denies_all(&compiled(&[&team("a")])));
-
-    let compiled = compiled(&[&team("a"), &team("b")]);
-    assert!(denies_all(&compiled));
-    let ingress = applied(&compiled, "isthmus-system istio=ingressgateway");
-    let last = ingress.authorization(None).last().unwrap();
-    assert_eq!(*last, AuthorizationPolicy::deny_all("b", &last.name));
-}
-
 proptest! {
     #[test]
     fn whatever_its_rules_are_a_policy_applies_to_its_workloads(rules in "(to|é|&a |\\*a|: |- |\n  |[\\[\\]{},'\t\r]){0,20}") {
