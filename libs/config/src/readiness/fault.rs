@@ -57,6 +57,11 @@ impl Subject {
         self.accepted = self.accepted.take().or_else(|| reason.map(plain));
     }
 
+    /// Accepts the loss for a reason that an object in `namespace` gives. One team cannot accept the loss of another.
+    pub(super) fn accept_from(&mut self, namespace: &str, reason: Option<&str>) {
+        self.accept(reason.filter(|_| namespace == self.service.namespace()));
+    }
+
     /// Returns the finding whose sentence is `beginning`, followed by the reason of the fault.
     pub(super) fn finding(&self, beginning: &str, fault: &Fault) -> Finding {
         let text = plain(&format!("{beginning} {}", fault.reason));

@@ -64,7 +64,8 @@ impl Probe {
 
     fn judge_one(&self, cluster: &ClusterName, answer: &Answer, reference: Option<&Answer>) -> Vec<Finding> {
         let mut subject = self.subject.clone();
-        subject.accept(answer.accepted.as_deref().or(reference.and_then(|other| other.accepted.as_deref())));
+        let reason = answer.accepted.as_deref().or(reference.and_then(|other| other.accepted.as_deref()));
+        subject.accept_from(self.question.service.namespace(), reason);
         if subject.condition.callers_in.is_some() {
             subject.cluster = cluster.clone();
         } else if subject.condition.dependency.is_some() {

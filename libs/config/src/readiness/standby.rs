@@ -1,6 +1,7 @@
 //! Judges the needs of another cluster by the local configuration.
 
 use isthmus_mesh::{
+    internal::fair_share::namespace_in,
     name::{ClusterName, HostScope},
     readiness::{Call, Caller, Kind, Severity},
 };
@@ -197,12 +198,13 @@ impl Standby<'_> {
         let Router { configuration, view, call } = router;
         let own = &configuration.cluster;
         let mut subject = Subject { caller: pods.service.to_string(), call: call.to_string(), ..self.subject.clone() };
-        subject.accept(configuration.accepted.of_route(&branch.route.object).or(usage.accepted.as_deref()));
+        subject.accept_from(namespace_in(&branch.route.object), configuration.accepted.of_route(&branch.route.object));
+        subject.accept_from(namespace_in(&usage.route.object), usage.accepted.as_deref());
         if let Some(fault) = usage.fault(router, branch, self.serving) {
             self.report(pods, &subject, &fault);
         }
         let Some(to) = branch.destination() else { return };
-        subject.accept(configuration.accepted.of_service(to.service()));
+        subject.accept_from(to.service().namespace(), configuration.accepted.of_service(to.service()));
         let offers = to.offers(configuration, view);
         if able(&offers).is_empty() {
             let (cluster, lacks) = unfit(&offers).next().unwrap_or((own, Kind::Endpoints));

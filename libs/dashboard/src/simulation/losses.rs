@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_mesh::name::ClusterName;
+use isthmus_mesh::{internal::fair_share::namespace_in, name::ClusterName};
 
 use super::{
     assumptions::Assumptions,
@@ -115,20 +115,29 @@ impl<'a> Losses<'a, '_> {
         let mut due: Vec<_> = unserved.values().flatten().map(|route| (*route, route.service)).collect();
         // A service gets one cause, which must not be an accepted loss if there is another. The last is followed first.
         due.sort_by_cached_key(|(_, cause)| accepted(cause).is_none());
-        let mut seen = BTreeSet::new();
+        // One team cannot accept the loss of another team's service.
+        let accepted_for =
+            |service: &str, cause: &str| accepted(cause).filter(|_| namespace_in(service) == namespace_in(cause));
+        let mut seen = BTreeMap::<_, Vec<_>>::new();
         let mut feeders = BTreeMap::new();
         let mut causes = BTreeMap::new();
         while let Some((route, cause)) = due.pop() {
             let current = self.model.callers(route).iter().map(|(caller, _)| caller);
             for &service in current.chain(self.reach.needed.get(&route).into_iter().flatten()) {
                 let pods = Site { service, ..route };
-                if !seen.insert(pods) {
+                // Of the accepted causes of two namespaces, at least one counts for every caller, so more add nothing.
+                let accepted_in = accepted(cause).map(|_| namespace_in(cause));
+                let earlier = seen.entry(pods).or_default();
+                if earlier.contains(&None) || earlier.contains(&accepted_in) || earlier.len() == 2 {
                     continue;
                 }
+                earlier.push(accepted_in);
                 let feeders = feeders.entry(service).or_insert_with(|| self.routes_by_target(service));
                 let Some(routes) = feeders.get(pods.cluster) else { continue };
                 due.extend(routes.iter().map(|route| (*route, cause)));
-                causes.entry(service).or_insert((pods.cluster, cause));
+                if causes.get(service).is_none_or(|&(_, known)| accepted_for(service, known).is_some()) {
+                    causes.insert(service, (pods.cluster, cause));
+                }
             }
         }
         causes.retain(|service, _| !unserved.contains_key(service) && !self.model.exporters(service).is_empty());
@@ -139,8 +148,12 @@ impl<'a> Losses<'a, '_> {
                 caller: service.to_owned(),
                 call: cause.to_owned(),
                 object: format!("ServiceExport {cause}"),
-                remedy: format!("give {cause} a standby, or accept its loss"),
-                accepted: accepted(cause),
+                remedy: if namespace_in(service) == namespace_in(cause) {
+                    format!("give {cause} a standby, or accept its loss")
+                } else {
+                    format!("ask for a standby of {cause}, or accept the loss of {service} on its own ServiceExport")
+                },
+                accepted: accepted_for(service, cause),
                 ..loss(ReadinessFinding::INDIRECT, service, text)
             }
         });

@@ -36,6 +36,8 @@ struct Fleet {
     /// Changes the route of a cluster to `ORDERS`.
     edit_route: fn(&str, &mut Vec<Place>),
     just_started: Option<&'static str>,
+    /// The name under which summaries list `LEDGER`.
+    ledger: &'static str,
 }
 
 impl Fleet {
@@ -50,6 +52,7 @@ impl Fleet {
             capacity: None,
             edit_route: |_, _| {},
             just_started: None,
+            ledger: LEDGER,
         };
         fleet.rehearsal(EUROPE).accepted.insert(LEDGER.into(), "it is restored from a backup".into());
         fleet
@@ -92,6 +95,7 @@ impl Fleet {
         let mut summary = self.sample.summary(index);
         edit_catalog(&mut summary, |catalog| catalog.entries.iter_mut().for_each(|one| one.capacity = self.capacity));
         edit_catalog(&mut summary, |catalog| (self.edit_route)(from, &mut catalog.entries[1].places));
+        edit_catalog(&mut summary, |catalog| catalog.entries[0].service = self.ledger.into());
         if self.just_started == Some(from) {
             let mut status = self.sample.status(index);
             status.uptime_ms = 1000;
@@ -178,6 +182,19 @@ fn a_service_without_a_standby_takes_its_callers_along_but_is_no_problem() {
     assert_eq!(fleet.report("drained", EUROPE).state, Ready, "the requests stay");
     assert_eq!(fleet.problems(), []);
     assert_eq!(fleet.report("down", &[WEST, EAST, EUROPE].join(",")).state, Loss);
+}
+
+#[test]
+fn one_team_cannot_accept_the_loss_of_another() {
+    const TAXES: &str = "reports/taxes";
+    let mut fleet = Fleet::new();
+    fleet.ledger = TAXES;
+    fleet.rehearsal(EUROPE).accepted.insert(TAXES.into(), "our reports can wait".into());
+    fleet.needs(WEST, ORDERS, TAXES);
+    let report = fleet.report("down", EUROPE);
+    assert_eq!(Vec::from_iter(report.obstacles().map(|one| one.service.as_deref())), [Some(ORDERS)]);
+    fleet.rehearsal(WEST).accepted.insert(ORDERS.into(), "so can our orders".into());
+    assert_eq!(fleet.report("down", EUROPE).state, Accepted);
 }
 
 #[test]

@@ -8,7 +8,10 @@ use isthmus_config::{
 use isthmus_mesh::{model::proxy::Proxy, readiness::Severity};
 
 use super::fleet::{ALL, BOTH, Fleet, ORDERS, deny, differing, from, login, to};
-use crate::compile::explain::get;
+use crate::compile::{
+    explain::get,
+    support::{workload, yaml},
+};
 
 fn question(cluster: &str, account: &str) -> Question {
     let caller = format!("spiffe://{cluster}.mesh.local/ns/shop/sa/{account}").parse().unwrap();
@@ -87,6 +90,25 @@ fn an_export_or_a_route_accepts_a_loss_with_a_reason() {
             assert!(refused.compile(cluster).compiled.findings[0].reason.contains("no loss is accepted"));
         }
     }
+}
+
+#[test]
+fn the_export_of_a_dependency_accepts_no_loss_of_another_namespace() {
+    let service = yaml("Service reports/taxes", "", "spec: {selector: {app: taxes}, ports: [{name: http, port: 80}]}");
+    let export = yaml("ServiceExport reports/taxes", "annotations: {isthmus.dev/accept-loss: later}", "spec: {}");
+    let fleet = Fleet::new().calling("orders", "taxes.reports.svc.cluster.local").change(BOTH, |cluster| {
+        cluster.set_file("taxes", &service);
+        cluster.set_file("export of taxes", &export);
+    });
+    let fleet = fleet.change("east", |cluster| {
+        let mut pod = workload("east", cluster.workloads.len(), "a");
+        pod.labels.insert("app".into(), "taxes".into());
+        pod.identity = "spiffe://east.mesh.local/ns/reports/sa/taxes".parse().unwrap();
+        cluster.workloads.push(pod);
+    });
+    let [finding] = fleet.findings().try_into().unwrap();
+    assert!(finding.text.contains("shop/orders in west could not call taxes"), "{}", finding.text);
+    assert_eq!(finding.accepted, None);
 }
 
 fn any_policy(rng: &mut Rng) -> String {
