@@ -201,6 +201,13 @@ impl Reconciler {
         let kept: BTreeSet<_> = kept.map(|host| host.name.as_str()).collect();
         let names = Vec::from_iter(kept.iter().copied().take(MAX_NAMED)).join(", ");
         let more = if kept.len() > MAX_NAMED { format!(" and {} more", kept.len() - MAX_NAMED) } else { String::new() };
+        if kept.is_empty() && !own.is_complete && !own.hosts.is_empty() {
+            return Some(format!(
+                "{cluster} has not reported all its hosts, and reports at most {}; /healthz/serving?host=HOST does not \
+                 report this operation for the others",
+                PublicHosts::MAX_HOSTS
+            ));
+        }
         (!kept.is_empty()).then(|| {
             format!(
                 "{cluster} has the last ingress for {names}{more}; only a public name, or a load balancer that \

@@ -175,7 +175,8 @@ pub struct PublicHosts {
     pub has_ingress: bool,
     /// False if there may be further hosts: beyond a limit, at an ingress of an older release, or just after a start.
     pub is_complete: bool,
-    /// The hosts. Those whose certificates need attention come first, and then those with visitors, because limits cut the end off.
+    /// The hosts. Limits cut the end off, so the namespaces take turns. Of each namespace, the hosts whose certificates need
+    /// attention come first, and then those with visitors.
     pub hosts: Vec<PublicHost>,
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_dashboard::summary::Content as _;
 use isthmus_mesh::{
+    internal::fair_share::{self, namespace_in},
     public_dns::{Health, Settings},
     public_host::{Certificate, Obstacle, PublicHost, PublicHosts},
 };
@@ -47,7 +48,7 @@ impl Reports {
     pub(super) fn record(&mut self, proxy: Proxy, stream: u64, json: &[u8], now_ms: u64) {
         // The name of an ingress changes when a Service begins to select it.
         self.by_proxy.retain(|known, reported| reported.stream != stream || *known == proxy);
-        if self.by_proxy.len() >= MAX_PROXIES && !self.by_proxy.contains_key(&proxy) {
+        if self.by_proxy.len() >= MAX_PROXIES && !self.by_proxy.contains_key(&proxy) && !self.make_room(&proxy) {
             return;
         }
         let json = if json.len() <= MAX_BYTES { json } else { &[] };
@@ -69,6 +70,18 @@ impl Reports {
         reported.stream = stream;
         reported.at_ms = now_ms;
         reported.connected_at_ms = now_ms;
+    }
+
+    /// Forgets a proxy of the namespace with the most, if that has more than the namespace of a new proxy would have.
+    fn make_room(&mut self, new: &Proxy) -> bool {
+        let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+        self.by_proxy
+            .keys()
+            .for_each(|proxy| by_namespace.entry(namespace_in(&proxy.ingress)).or_default().push(proxy));
+        let own = by_namespace.get(namespace_in(&new.ingress)).map_or(0, Vec::len) + 1;
+        let largest = by_namespace.into_values().filter(|proxies| proxies.len() > own).max_by_key(Vec::len);
+        let Some(evicted) = largest.and_then(|mut proxies| proxies.pop().cloned()) else { return false };
+        self.by_proxy.remove(&evicted).is_some()
     }
 
     /// Adds the names of the public zone to the report that was just recorded.
@@ -133,6 +146,7 @@ impl Reports {
             sum.hosts.push(host);
         }
         sum.hosts.sort_by_key(|host| (unix_ms < attention_at_ms(host), host.rate <= 0.0));
+        fair_share::interleave(&mut sum.hosts, |host| host.routes.first().map_or("", |origin| namespace_in(origin)));
         sum.truncate(PublicHosts::MAX_HOSTS);
         sum
     }
@@ -172,5 +186,20 @@ mod tests {
         assert_eq!(at(1), [(Some(Obstacle::CertificateExpired), 4.0)]);
         assert_eq!(at(RECONNECT_MS), [(None, 2.0)]);
         assert_eq!(at(MAX_AGE_MS + 1), []);
+    }
+
+    #[test]
+    fn the_proxies_and_hosts_of_one_namespace_push_out_no_others() {
+        let mut reports = Reports::default();
+        let mut record = |namespace: &str, number: usize| {
+            let host = |index| json!({"name": format!("{namespace}-{number}-{index}"), "routes": [format!("Ingress {namespace}/a")]});
+            let json = json!({"hasIngress": true, "hosts": [host(0), host(1), host(2)]}).to_string();
+            let proxy = Proxy { ingress: format!("{namespace}/ingress"), name: number.to_string() };
+            reports.record(proxy, number as u64, json.as_bytes(), 0);
+        };
+        (0..MAX_PROXIES).for_each(|number| record("blogs", number));
+        record("shop", MAX_PROXIES);
+        assert_eq!(reports.by_proxy.len(), MAX_PROXIES);
+        assert_eq!(reports.sum(0).hosts.iter().filter(|host| host.name.starts_with("shop")).count(), 3);
     }
 }

@@ -59,7 +59,9 @@ pub fn withdrawal(drained: &PublicHosts, others: &[Alternative]) -> Option<Withd
             let wildcard = by_name.get(&host.name).filter(|above| above.name != host.name);
             let takes_all_paths = match takeover {
                 Takeover::Yes(standby) => gaps(wildcard.unwrap_or(host), standby).is_empty(),
-                _ => takeover == Takeover::Unknown,
+                // An older ingress lists no hosts at all. A list that a limit has cut off proves nothing about the rest.
+                Takeover::Unknown => other.hosts.hosts.is_empty(),
+                Takeover::Cannot(..) | Takeover::Lacks => false,
             };
             if other.is_available && takes_all_paths {
                 served.insert(host.name.clone(), true);
@@ -72,8 +74,8 @@ pub fn withdrawal(drained: &PublicHosts, others: &[Alternative]) -> Option<Withd
     } else {
         others.iter().any(|other| other.is_available && other.has_ingress())
     };
-    if drained.has_ingress && !drained.is_complete {
-        // The hosts beyond the limit follow the cluster.
+    if drained.has_ingress && !drained.is_complete && drained.hosts.is_empty() {
+        // The hosts of an older ingress follow the cluster. Hosts beyond a limit stay, because this may be their last ingress.
         served.insert("*".into(), true);
     }
     let mut withdrawal = Withdrawal::default();

@@ -95,3 +95,17 @@ fn a_standby_must_answer_each_path_before_a_drain_withdraws_the_host() {
         assert_eq!(withdrawal(&own, &[Alternative::new(Part::new(other), true)]).is_some(), expected == "ready");
     }
 }
+
+#[test]
+fn a_host_that_a_limit_has_cut_off_is_not_withdrawn() {
+    let cut = |names: &[&str]| {
+        let mut hosts = named(names);
+        hosts.truncate(1);
+        hosts
+    };
+    let busy = Alternative::new(Part::new(cut(&["api.test", "blog.test"])), true);
+    let withdrawn = withdrawal(&named(&["api.test", "www.test"]), &[busy]).unwrap();
+    assert!(withdrawn.includes("api.test") && !withdrawn.includes("www.test"));
+    let withdrawn = withdrawal(&cut(&["api.test", "www.test"]), &[available(&["api.test"])]).unwrap();
+    assert!(withdrawn.includes("api.test") && !withdrawn.includes("www.test"));
+}

@@ -11,7 +11,7 @@ use super::{
     order::{Precedence, ServerOrder, SourceOrder},
     port::PortBuilder,
     server::MergedServer,
-    virtual_host::{MAX_LAZY_ROUTES, RouteSource},
+    virtual_host::{MAX_LAZY_ROUTES, RouteSource, namespace_of},
 };
 use crate::model::ingress::{AttachedHost, Ingress, IngressRoutes, Server, ServerRoutes};
 
@@ -123,7 +123,8 @@ impl ListenersBuilder {
             } else {
                 let reload = reload.clone();
                 let load = move || reload()?.virtual_hosts.into_iter().nth(index);
-                RouteSource { hosts: attached.hosts.clone(), stream: None, cost, load: Box::new(load) }
+                let namespace = namespace_of(attached);
+                RouteSource { hosts: attached.hosts.clone(), namespace, stream: None, cost, load: Box::new(load) }
             };
             sources.push((attached.server, Arc::new(source)));
         }

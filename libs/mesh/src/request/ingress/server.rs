@@ -7,6 +7,7 @@ use super::{
     virtual_host::{LazyRoutes, VirtualHostRoutes},
 };
 use crate::{
+    internal::fair_share::namespace_in,
     model::{
         StreamMatch, StreamRoute,
         ingress::{Api, Ingress, Server, ServerRoutes, ServerTls},
@@ -73,6 +74,18 @@ impl MergedServer {
         }
         let name = server_name.to_ascii_lowercase();
         Some(named.into_values().filter_map(|route| limited_to(route, &name)).chain(own.iter().cloned()).collect())
+    }
+
+    /// Returns the namespace whose routes come first for a host.
+    pub(super) fn namespace_of(&self, host: &str) -> Option<String> {
+        match self.streams_for(host) {
+            Some(streams) => {
+                let has_host = |route: &&StreamRoute| route.server_names().any(|name| name == host);
+                let route = streams.iter().find(has_host).or(streams.first())?;
+                Some(namespace_in(&route.origin).to_owned())
+            }
+            None => self.hosts.matching(host).find_map(LazyRoutes::namespace).map(str::to_owned),
+        }
     }
 
     pub(super) fn routes(&self, host: &str) -> Vec<Arc<VirtualHostRoutes>> {

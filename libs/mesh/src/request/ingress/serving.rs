@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::routes::RouteWalk;
 use super::{Address, Listener, MergedServer, Protocol};
 use crate::{
+    internal::fair_share,
+    json_size::json_size,
     model::{
         WeightedDestination,
         ingress::{CredentialSource, ServerTls},
@@ -15,6 +17,9 @@ use crate::{
     public_host::{Certificate, Obstacle, PublicHost, PublicHosts, Rule, is_within},
     request::route::{Source, split_authority},
 };
+
+/// The most bytes of hosts in a report. Control reads no report of more than 1 MiB.
+const MAX_REPORT_BYTES: usize = 768 << 10;
 
 /// What a running ingress knows.
 pub trait IngressState {
@@ -80,7 +85,8 @@ fn inspect(
 
 /// Returns the hosts of an ingress. `rates` has their visitors, by the names that [`name_at`] returns.
 ///
-/// It looks at the certificates of all hosts, but reads the routes only of those that fit into the result.
+/// It looks at the certificates of all hosts, but reads the routes only of those that fit into the result. The
+/// namespaces take turns, so one with many hosts pushes out only its own.
 #[must_use]
 pub fn survey(ingress: &impl IngressState, rates: &BTreeMap<String, f64>, now_ms: u64) -> PublicHosts {
     let names: BTreeSet<_> = ingress.listeners().flat_map(|(_, listener)| names_of(listener)).collect();
@@ -89,8 +95,16 @@ pub fn survey(ingress: &impl IngressState, rates: &BTreeMap<String, f64>, now_ms
         let mut shown = entries(ingress, name).filter_map(|entry| entry.certificate(ingress, name, now_ms));
         (shown.all(|shown| now_ms < shown.attention_at_ms()), !rates.contains_key(name))
     });
+    let with_namespace = |name: String| {
+        let namespace = entries(ingress, &name).find_map(|entry| entry.server.namespace_of(&name));
+        (namespace.unwrap_or_default(), name)
+    };
+    let mut names: Vec<_> = names.into_iter().map(with_namespace).collect();
+    fair_share::interleave(&mut names, |(namespace, _)| namespace);
     let mut room = PublicHosts::MAX_RULES;
-    let hosts = names.iter().take(PublicHosts::MAX_HOSTS).map(|name| {
+    let mut hosts = vec![];
+    let mut sizes = vec![];
+    for (namespace, name) in names.iter().take(PublicHosts::MAX_HOSTS) {
         let mut rules = vec![];
         let mut host = inspect(ingress, name, None, now_ms, Some(&mut rules));
         host.rate = rates.get(name).copied().unwrap_or_default();
@@ -99,13 +113,12 @@ pub fn survey(ingress: &impl IngressState, rates: &BTreeMap<String, f64>, now_ms
             host.rules = vec![];
         }
         room -= host.rules.len();
-        host
-    });
-    PublicHosts {
-        has_ingress: !names.is_empty(),
-        is_complete: names.len() <= PublicHosts::MAX_HOSTS,
-        hosts: hosts.collect(),
+        sizes.push((namespace.as_str(), json_size(&host)));
+        hosts.push(host);
     }
+    let mut admitted = fair_share::admit(sizes, MAX_REPORT_BYTES).into_iter();
+    hosts.retain(|_| admitted.next() == Some(true));
+    PublicHosts { has_ingress: !names.is_empty(), is_complete: hosts.len() == names.len(), hosts }
 }
 
 /// Returns the name under which [`survey`] lists the host of a request, or the server name of a connection.

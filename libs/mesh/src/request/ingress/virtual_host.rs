@@ -7,6 +7,7 @@ use std::{
 };
 
 use crate::{
+    internal::fair_share::namespace_in,
     model::{
         HttpMatch, HttpRoute, StreamRoute, StringMatch,
         ingress::{Api, AttachedHost},
@@ -32,6 +33,8 @@ pub struct VirtualHostRoutes {
 /// Where the routes of one object at one server come from.
 pub(super) struct RouteSource {
     pub(super) hosts: Vec<String>,
+    /// The namespace of the object, as [`namespace_of`] returns it.
+    pub(super) namespace: Box<str>,
     /// A route for connections is small, and is always in memory.
     pub(super) stream: Option<Arc<StreamRoute>>,
     /// How many routes `load` has to read.
@@ -42,9 +45,15 @@ pub(super) struct RouteSource {
 impl RouteSource {
     pub(super) fn in_memory(mut attached: AttachedHost) -> Self {
         let hosts = std::mem::take(&mut attached.hosts);
+        let namespace = namespace_of(&attached);
         let stream = attached.stream.take().map(Arc::new);
-        Self { hosts, stream, cost: attached.routes.len(), load: Box::new(move || Some(attached.clone())) }
+        Self { hosts, namespace, stream, cost: attached.routes.len(), load: Box::new(move || Some(attached.clone())) }
     }
+}
+
+/// Returns the namespace of the object that has the first route. It is empty if there is no route for HTTP.
+pub(super) fn namespace_of(attached: &AttachedHost) -> Box<str> {
+    attached.routes.first().map_or("", |route| namespace_in(&route.origin)).into()
 }
 
 /// What a server says about all its routes.
@@ -78,6 +87,11 @@ impl LazyRoutes {
         let cost: usize = parts.iter().map(|part| part.source.cost).sum();
         let result = if cost > MAX_LAZY_ROUTES { OnceLock::from(merge(api, &parts)) } else { OnceLock::new() };
         Self(Arc::new(Merge { api, parts, result }))
+    }
+
+    /// Returns the namespace of the first object, without reading any route.
+    pub(super) fn namespace(&self) -> Option<&str> {
+        self.0.parts.iter().map(|part| &*part.source.namespace).find(|namespace| !namespace.is_empty())
     }
 
     pub(super) fn get(&self) -> Arc<VirtualHostRoutes> {

@@ -178,3 +178,15 @@ fn a_survey_tells_which_rules_answer_but_not_their_paths() {
     assert_eq!(answers, [Answers::Nothing, Answers::Nothing, Answers::All]);
     assert!(!serde_json::to_string(&all).unwrap().contains("cart"));
 }
+
+#[test]
+fn a_namespace_with_many_hosts_pushes_out_only_its_own() {
+    let of = |namespace: &str| {
+        vec![HttpRoute { origin: format!("VirtualService {namespace}/a http[0]"), ..route("/", "shop/up") }]
+    };
+    let blogs = (0..PublicHosts::MAX_HOSTS).map(|number| http(&format!("{number}.test"), of("blogs")));
+    let servers = blogs.chain([http(WWW, of("shop"))]).collect();
+    let all = survey(&Sample::new(Api::Istio, servers), &BTreeMap::new(), NOW_MS);
+    assert!(!all.is_complete);
+    assert_eq!(all.hosts[1].name, WWW);
+}
