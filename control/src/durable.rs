@@ -2,9 +2,11 @@
 //! task of its own.
 
 mod backend;
+mod copy;
 mod store;
 
 pub(crate) use self::{
     backend::{Backend, Durable},
+    copy::path_of_copy,
     store::{Request, Response, Store},
 };

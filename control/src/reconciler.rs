@@ -21,6 +21,7 @@ mod handle;
 mod ingresses;
 mod inheritance;
 mod input;
+mod lost_state;
 mod node_pods;
 mod observation;
 mod operations;

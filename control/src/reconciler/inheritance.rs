@@ -1,14 +1,17 @@
 //! Keeps the policies with promises of a cluster that no longer administers ([`isthmus_mesh::failover::inheritance`]).
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
+use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_mesh::{
     failover::inheritance::{Administration, Inheritance},
+    internal::fair_share,
+    json_size::json_size,
     name::ClusterName,
     statement::{Content, annex::InheritedPolicy},
 };
 
-use super::{Reconciler, compiler::Compiled, unix_ms};
+use super::{Reconciler, compiler::Compiled, lost_state::degraded, unix_ms};
 use crate::{
     api::{Event, FailoverRow},
     durable::{Durable, Response, Store},
@@ -16,11 +19,14 @@ use crate::{
 
 /// The most bytes of inherited policies that an operator publishes. They share one extension with its reports.
 const MAX_PUBLISHED_BYTES: usize = 256 << 10;
+/// The most bytes of policies in a ConfigMap, which the API server limits to 1 MiB.
+const MAX_CONFIG_MAP_BYTES: usize = 896 << 10;
 
 impl Durable for Inheritance {
     const FILE: &str = "inherited-policies.json";
     const CONFIG_MAP: &str = "isthmus-inherited-policies";
     const VERSION: u32 = 1;
+    const HAS_COPY: bool = true;
 
     /// Each replica follows the mesh itself, so the stored value has nothing to add.
     fn keep_later(&mut self, _: &Self) {}
@@ -32,6 +38,11 @@ pub(super) struct InheritedPolicies {
     inheritance: Inheritance,
     /// Those that the compiler has got.
     in_force: Arc<[InheritedPolicy]>,
+    /// The inherited policies for the clusters that this cluster administers.
+    bequeathed: Vec<InheritedPolicy>,
+    /// The namespaces with policies that do not fit into the statement, and those whose policies do not fit into the store.
+    unpublished: BTreeSet<String>,
+    unstored: BTreeSet<String>,
 }
 
 impl Reconciler {
@@ -53,13 +64,57 @@ impl Reconciler {
             self.schedule_compile();
         }
         self.inherited.store.receive(response);
-        self.inherited.store.request(Some(self.inherited.inheritance.clone()));
+        self.store_inheritance();
+    }
+
+    fn store_inheritance(&mut self) {
+        let mut wanted = self.inherited.inheritance.clone();
+        // Only on Kubernetes are there replicas, and only there has the store a limit.
+        if self.replicated {
+            self.inherited.unstored = wanted.truncate(MAX_CONFIG_MAP_BYTES);
+        }
+        self.inherited.store.request(Some(wanted));
+    }
+
+    /// Says which policies a restart or a new cluster would lack.
+    pub(super) fn inheritance_problem(&self) -> Option<ReportedProblem> {
+        let cluster = &self.settings.cluster;
+        let InheritedPolicies { store, inheritance, unpublished, unstored, .. } = &self.inherited;
+        // A store that was never read may have any policy.
+        let may_have_policies = store.last().is_none() || *inheritance != Inheritance::default();
+        if let Some(error) = store.error().filter(|_| may_have_policies) {
+            let text = format!("{cluster} cannot read or store its inherited policies, so they may not hold: {error}");
+            let remedy = format!(
+                "check its disk or its API server; if the ConfigMap {} is damaged, delete it, and apply the policies in an \
+                 administering cluster",
+                Inheritance::CONFIG_MAP
+            );
+            return Some(degraded(cluster, text, remedy));
+        }
+        let text = match (unstored.first(), unpublished.first()) {
+            (Some(namespace), _) => format!(
+                "{cluster} cannot store all policies of {namespace} that have constraints or singleActive, so it may not \
+                 inherit them"
+            ),
+            (None, Some(namespace)) => {
+                format!(
+                    "{cluster} has inherited more policies of {namespace} than it can pass on to clusters that join"
+                )
+            }
+            (None, None) => return None,
+        };
+        Some(degraded(
+            cluster,
+            text,
+            "apply fewer and smaller policies for that namespace in an administering cluster".into(),
+        ))
     }
 
     /// Follows the operators and their policies. Returns true if `compiled` was made with other inherited policies.
     pub(super) fn inherit_policies(&mut self, compiled: &Compiled) -> bool {
         let is_leading = self.ensure_active().is_ok();
         self.inherited.store.set_leading(is_leading);
+        let before = self.inherited.inheritance.inherited().to_vec();
         let in_force = match self.remote_clusters.clone() {
             Some(remote) => {
                 let operators = self.operators_under(compiled);
@@ -74,12 +129,16 @@ impl Reconciler {
                 mesh.operators = members.map(|name| (name, remote.contents.get(name).map(AsRef::as_ref))).collect();
                 mesh.declares_operators = compiled.contents.get("operators").is_some();
                 mesh.own_policies = own.collect();
+                mesh.is_only_administered = !self.is_administering();
+                mesh.statements = remote.contents.iter().map(|(name, contents)| (name, contents.as_ref())).collect();
                 self.inherited.inheritance.update(&mesh)
             }
-            // That the members are not known yet does not mean that any has left.
-            None => self.inherited.inheritance.inherited().to_vec(),
+            // That the members are not known yet does not mean that any has left, or has ended a policy.
+            None => self.inherited.inheritance.all(),
         };
-        self.inherited.store.request(Some(self.inherited.inheritance.clone()));
+        self.store_inheritance();
+        self.bequeath();
+        self.record_replacements(&before);
         if *self.inherited.in_force == *in_force {
             return false;
         }
@@ -94,21 +153,48 @@ impl Reconciler {
         true
     }
 
-    /// Returns the inherited policies for the clusters that this cluster administers.
-    pub(super) fn bequeathed_policies(&self) -> Vec<InheritedPolicy> {
-        let inherited = self.inherited.inheritance.inherited();
-        let Some(remote) = self.remote_clusters.as_ref().filter(|_| !inherited.is_empty()) else { return vec![] };
+    /// Tells of the policies that were inherited `before`, and are not any more.
+    fn record_replacements(&mut self, before: &[InheritedPolicy]) {
+        let identity = |one: &InheritedPolicy| (one.cluster.clone(), one.policy.full_name());
+        let remaining: BTreeSet<_> = self.inherited.inheritance.inherited().iter().map(identity).collect();
+        for ended in before.iter().filter(|one| !remaining.contains(&identity(one))) {
+            let name = ended.policy.full_name();
+            tracing::info!(policy = name, cluster = %ended.cluster, "an inherited policy is replaced");
+            self.failover.history.add(Event {
+                change: format!("its inherited policy {name} is replaced"),
+                reason: "an administering cluster has a policy of that name".into(),
+                ..event(ended)
+            });
+        }
+    }
+
+    fn is_administering(&self) -> bool {
+        let Some(remote) = &self.remote_clusters else { return false };
         let cluster = &self.settings.cluster;
         let is_administered = |other: &ClusterName| remote.operators_of(other).contains(cluster);
-        if !remote.operators.contains(cluster) && !remote.memberships.keys().any(is_administered) {
-            return vec![];
+        remote.operators.contains(cluster) || remote.memberships.keys().any(is_administered)
+    }
+
+    /// Chooses the inherited policies that fit into the statement.
+    fn bequeath(&mut self) {
+        let is_administering = self.is_administering();
+        let InheritedPolicies { inheritance, bequeathed, unpublished, .. } = &mut self.inherited;
+        let policies = if is_administering { inheritance.inherited() } else { &[] };
+        let sizes = policies.iter().map(|one| (one.policy.namespace.as_str(), json_size(one)));
+        bequeathed.clear();
+        unpublished.clear();
+        for (one, fits) in policies.iter().zip(fair_share::admit(sizes, MAX_PUBLISHED_BYTES)) {
+            if fits {
+                bequeathed.push(one.clone());
+            } else {
+                unpublished.insert(one.policy.namespace.clone());
+            }
         }
-        let mut size = 0;
-        let fits = |policy: &&InheritedPolicy| {
-            size += serde_json::to_vec(policy).map_or(0, |json| json.len());
-            size <= MAX_PUBLISHED_BYTES
-        };
-        inherited.iter().take_while(fits).cloned().collect()
+    }
+
+    /// Returns the inherited policies for the clusters that this cluster administers.
+    pub(super) fn bequeathed_policies(&self) -> Vec<InheritedPolicy> {
+        self.inherited.bequeathed.clone()
     }
 
     /// Says which of a service's policies are inherited.
@@ -122,7 +208,7 @@ impl Reconciler {
     }
 }
 
-const REPLACEMENT: &str = "to edit or end it, apply a policy of that name in an administering cluster";
+const REPLACEMENT: &str = "to edit or end it, apply a new policy of that name in an administering cluster";
 
 fn event(inherited: &InheritedPolicy) -> Event {
     Event {

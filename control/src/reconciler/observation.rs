@@ -17,6 +17,7 @@ use std::{
 use isthmus_dashboard::{
     Member, Membership, RunningOperation,
     api::{Health, Link, LinkState, ProxyCount, RefusedConnection},
+    summary::ReportedProblem,
     summary::{Catalog, OpenConnections, Peer, Status, Traffic},
 };
 use isthmus_mesh::{
@@ -218,10 +219,20 @@ impl Reconciler {
             peers: self.observed.peers.clone(),
             former_addresses: self.known_addresses.former(&self.settings.advertised_gateways),
             open_connections: self.observed.open_connections.clone(),
-            problems: self.failover.single_active.problems().into_iter().chain(self.dns_problem.clone()).collect(),
+            problems: self.reported_problems(),
             // The collector knows the state of the disk and of the member.
             ..Status::default()
         }
+    }
+
+    fn reported_problems(&self) -> Vec<ReportedProblem> {
+        let directory = self.state_files.failover.path().parent();
+        let lost = directory.map(|directory| super::lost_state::problems(&self.settings.cluster, directory));
+        let mut problems = self.failover.single_active.problems();
+        problems.extend(lost.into_iter().flatten());
+        problems.extend(self.inheritance_problem());
+        problems.extend(self.dns_problem.clone());
+        problems
     }
 
     fn open_connections(&self, now: Duration) -> OpenConnections {

@@ -103,4 +103,18 @@ mod tests {
         backend.sync(Some(active_clusters(2))).await.unwrap();
         assert_eq!(disk::load_cache::<Records>(&path, 1).unwrap(), Some(records(2)));
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_that_is_deleted_is_written_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("records");
+        let (_sender, requests) = tokio::sync::watch::channel(Request { tenure: 0, wanted: Some(active_clusters(1)) });
+        let (respond, mut responses) = tokio::sync::mpsc::unbounded_channel();
+        let respond = move |response| std::future::ready(respond.send(response).is_ok());
+        tokio::spawn(Backend::File(path.clone()).run(requests, respond));
+        for _ in 0..2 {
+            assert_eq!(responses.recv().await.unwrap().value, Ok(active_clusters(1)));
+            std::fs::remove_file(&path).unwrap();
+        }
+    }
 }

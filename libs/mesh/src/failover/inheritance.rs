@@ -1,15 +1,23 @@
 //! Keeps the policies with promises in force after their cluster has left the mesh, or has ceased to administer it.
 //!
 //! Each cluster keeps a copy of such policies of its operators, because their statements vanish with an ejection. An
-//! operator also publishes what it has inherited, for the clusters that join later. A valid policy with the same namespace
-//! and name replaces an inherited policy for good, and can then be edited or deleted.
+//! operator also publishes what it has inherited, for the clusters that join later. A valid policy of an operator with the
+//! same namespace and name replaces an inherited policy for good, and can then be edited or deleted. A policy that has that
+//! name by chance replaces nothing (`namesakes`).
+
+mod namesakes;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use self::namesakes::{Namesakes, has_same_promises};
 use crate::{
     failover_policy::PublishedPolicy,
+    internal::fair_share,
+    json_size::json_size,
     name::ClusterName,
     statement::{Content, annex::InheritedPolicy, content_index::ContentIndex},
 };
@@ -26,6 +34,27 @@ pub struct Administration<'a> {
     pub declares_operators: bool,
     /// Its own policies.
     pub own_policies: Vec<&'a PublishedPolicy>,
+    /// True if the cluster administers no cluster, so that its own policies replace no inherited policy.
+    pub is_only_administered: bool,
+    /// The statements of all other members, whether they are operators or not.
+    pub statements: BTreeMap<&'a ClusterName, &'a ContentIndex>,
+}
+
+impl Administration<'_> {
+    /// Returns true if the author of a policy is an operator, and publishes this version of it.
+    fn is_published(&self, one: &InheritedPolicy) -> bool {
+        let key = format!("failover-policy/{}", one.policy.full_name());
+        let published = self.operators.get(&one.cluster).copied().flatten().and_then(|contents| contents.get(&key));
+        published.is_some_and(|content| matches!(&**content, Content::FailoverPolicy(own) if **own == one.policy))
+    }
+
+    /// Returns true if the policies of a cluster may replace inherited policies. `None` stands for the local cluster.
+    fn administers(&self, cluster: Option<&ClusterName>) -> bool {
+        match cluster {
+            Some(name) => self.operators.contains_key(name),
+            None => self.declares_operators || !self.is_only_administered,
+        }
+    }
 }
 
 /// The copies of one cluster. They have to outlive its control plane.
@@ -34,6 +63,9 @@ pub struct Administration<'a> {
 pub struct Inheritance {
     copies: BTreeMap<ClusterName, Copies>,
     inherited: Vec<InheritedPolicy>,
+    /// Release 0.5.0 neither stores nor reads them.
+    #[serde(skip_serializing_if = "Namesakes::is_empty")]
+    namesakes: Namesakes,
 }
 
 /// The policies with promises that one operator has or has inherited.
@@ -44,22 +76,43 @@ struct Copies {
     policies: Vec<InheritedPolicy>,
 }
 
+/// A policy that may replace the inherited policies of its name.
+struct Successor<'a> {
+    /// `None` stands for the local cluster.
+    cluster: Option<&'a ClusterName>,
+    policy: &'a PublishedPolicy,
+    /// True if its cluster still passes an inherited policy of that name on, and so takes it for a namesake. That tells the
+    /// clusters which have joined too late to know.
+    is_disowned: bool,
+}
+
 impl Inheritance {
     /// Follows a change of the mesh. Returns the policies that are in force without being among the operators' statements.
     pub fn update(&mut self, mesh: &Administration<'_>) -> Vec<InheritedPolicy> {
         self.inherit(mesh);
         self.copy(mesh);
-        let published = mesh.operators.values().flatten().flat_map(|contents| policies(contents));
-        let valid = published.chain(mesh.own_policies.iter().copied()).filter(|policy| !policy.partial);
-        let replaced: BTreeSet<_> = valid.map(PublishedPolicy::full_name).collect();
-        self.inherited.retain(|one| !replaced.contains(&one.policy.full_name()));
-        let is_published = |one: &InheritedPolicy| {
-            let key = format!("failover-policy/{}", one.policy.full_name());
-            mesh.operators.get(&one.cluster).copied().flatten().is_some_and(|contents| contents.get(&key).is_some())
+        let mut namesakes = std::mem::take(&mut self.namesakes);
+        namesakes.update(self.held(), mesh);
+        let successors = Self::successors(mesh);
+        let is_replaced = |one: &InheritedPolicy| {
+            successors.get(&one.policy.full_name()).into_iter().flatten().any(|successor| {
+                let Successor { cluster, policy, is_disowned } = *successor;
+                has_same_promises(&policy.spec, &one.policy.spec)
+                    || !is_disowned && !namesakes.contains(cluster, policy)
+            })
+        };
+        self.inherited.retain(|one| !is_replaced(one));
+        // The former operator may still have the original, and does not need the copy until that changes.
+        let own: BTreeMap<_, _> = mesh.own_policies.iter().map(|policy| (policy.full_name(), *policy)).collect();
+        let has_original = |one: &InheritedPolicy| {
+            own.get(&one.policy.full_name()).is_some_and(|own| !own.partial && own.spec == one.policy.spec)
         };
         let copies = self.copies.values().flat_map(|copies| &copies.policies);
-        let missing = copies.filter(|one| !replaced.contains(&one.policy.full_name()) && !is_published(one));
-        without_repetitions(self.inherited.iter().chain(missing).cloned())
+        let missing = copies.filter(|one| !is_replaced(one) && !mesh.is_published(one));
+        let in_force =
+            without_repetitions(self.inherited.iter().chain(missing).filter(|one| !has_original(one)).cloned());
+        self.namesakes = namesakes;
+        in_force
     }
 
     /// Returns the policies that this cluster has inherited itself.
@@ -74,6 +127,58 @@ impl Inheritance {
             self.copies.entry(cluster.clone()).or_insert_with(|| copies.clone());
         }
         self.inherited = without_repetitions(self.inherited.iter().chain(&stored.inherited).cloned());
+        self.namesakes.recall(&stored.namesakes);
+    }
+
+    /// Returns every policy of which this cluster has a copy. They are in force while the operators are not known.
+    #[must_use]
+    pub fn all(&self) -> Vec<InheritedPolicy> {
+        without_repetitions(self.held().cloned())
+    }
+
+    /// Leaves out what exceeds a store of about `bytes`. Returns the namespaces that lose anything, which are the largest.
+    pub fn truncate(&mut self, bytes: usize) -> BTreeSet<String> {
+        let of_policies = self.held().map(|one| (one.policy.namespace.as_str(), json_size(one)));
+        // Without its namesakes a policy could be replaced by mistake, so these come first.
+        let sizes: Vec<_> = self.namesakes.sizes().chain(of_policies).collect();
+        let admitted = fair_share::admit(sizes.iter().copied(), bytes);
+        let refused = sizes.iter().zip(&admitted).filter(|(_, is_admitted)| !**is_admitted);
+        let namespaces = refused.map(|((namespace, _), _)| (*namespace).to_owned()).collect();
+        let mut admitted = admitted.into_iter();
+        let mut is_next_admitted = || admitted.next() == Some(true);
+        self.namesakes.retain(&mut is_next_admitted);
+        self.inherited.retain(|_| is_next_admitted());
+        for copies in self.copies.values_mut() {
+            copies.policies.retain(|_| is_next_admitted());
+        }
+        namespaces
+    }
+
+    fn held(&self) -> impl Iterator<Item = &InheritedPolicy> {
+        self.inherited.iter().chain(self.copies.values().flat_map(|copies| &copies.policies))
+    }
+
+    /// Returns the valid policies of the administering clusters by name, each with its cluster.
+    fn successors<'a>(mesh: &Administration<'a>) -> BTreeMap<String, Vec<Successor<'a>>> {
+        let mut successors = BTreeMap::<_, Vec<_>>::new();
+        let mut add = |successor: Successor<'a>| {
+            if !successor.policy.partial && mesh.administers(successor.cluster) {
+                successors.entry(successor.policy.full_name()).or_default().push(successor);
+            }
+        };
+        for (&cluster, contents) in &mesh.operators {
+            let Some(contents) = *contents else { continue };
+            let passed_on = contents.annex().into_iter().flat_map(|annex| &annex.inherited);
+            let passed_on: BTreeSet<_> = passed_on.map(|one| one.policy.full_name()).collect();
+            for policy in policies(contents) {
+                let is_disowned = passed_on.contains(&policy.full_name());
+                add(Successor { cluster: Some(cluster), policy, is_disowned });
+            }
+        }
+        for &policy in &mesh.own_policies {
+            add(Successor { cluster: None, policy, is_disowned: false });
+        }
+        successors
     }
 
     fn inherit(&mut self, mesh: &Administration<'_>) {
@@ -100,8 +205,8 @@ impl Inheritance {
             let before = self.copies.remove(*cluster).into_iter().flat_map(|copies| copies.policies);
             // An operator also stops passing a policy on while its author administers again, which this cluster may have
             // missed. So only a replacement ends such a policy.
-            let names: BTreeSet<_> = policies.iter().map(|one| one.policy.full_name()).collect();
-            let vanished = before.filter(|one| one.cluster != **cluster && !names.contains(&one.policy.full_name()));
+            let names: BTreeSet<_> = policies.iter().map(identity).collect();
+            let vanished = before.filter(|one| one.cluster != **cluster && !names.contains(&identity(one)));
             self.inherited = without_repetitions(self.inherited.drain(..).chain(vanished));
             if !policies.is_empty() {
                 self.copies.insert((*cluster).clone(), Copies { key: key.to_vec(), policies });
@@ -121,7 +226,11 @@ fn policies(contents: &ContentIndex) -> impl Iterator<Item = &PublishedPolicy> {
 fn without_repetitions(policies: impl Iterator<Item = InheritedPolicy>) -> Vec<InheritedPolicy> {
     let mut by_name = BTreeMap::new();
     for one in policies {
-        by_name.entry((one.cluster.clone(), one.policy.full_name())).or_insert(one);
+        by_name.entry(identity(&one)).or_insert(one);
     }
     by_name.into_values().collect()
+}
+
+fn identity(one: &InheritedPolicy) -> (ClusterName, String) {
+    (one.cluster.clone(), one.policy.full_name())
 }
