@@ -65,6 +65,9 @@ async fn bootstrap_if_needed(target: &MeshTarget, address: SocketAddr) -> Result
 /// Runs `isthmus cluster eject`: removes a cluster from the mesh.
 pub async fn eject(target: &MeshTarget, cluster: &ClusterName, force: bool, selector: &MemberSelector) -> Result<()> {
     let member = target.live_member_address(selector).await?;
+    // The notice is no reason to fail, or to hold up the ejection of a compromised cluster.
+    let was_operator =
+        federation::operators(member).await.is_ok_and(|all| all.iter().any(|one| one == cluster.as_str()));
     let response = if force {
         federation::force_eject(member, cluster.as_str()).await?
     } else {
@@ -78,6 +81,12 @@ pub async fn eject(target: &MeshTarget, cluster: &ClusterName, force: bool, sele
     } else {
         stdout::write_line(format_args!(
             "{cluster} is ejected from the mesh; to return, it needs a new key and a new token"
+        ));
+    }
+    if was_operator {
+        stderr::write_line(format!(
+            "the policies of {cluster} with constraints or singleActive stay in force, even with --force. `isthmus failover \
+             history` lists them; to end one, apply a new policy of that name in an administering cluster"
         ));
     }
     Ok(())
