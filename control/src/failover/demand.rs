@@ -16,6 +16,7 @@ use std::{
 
 use isthmus_config::compile::FailoverByService;
 use isthmus_mesh::{
+    internal::fair_share,
     name::{ClusterName, ServiceName},
     statement::Heartbeat,
 };
@@ -102,6 +103,9 @@ impl Demand {
             }
         }
         rates.sort_by(|(a_serves, a, ..), (b_serves, b, ..)| a_serves.cmp(b_serves).then(b.total_cmp(a)));
+        // The busy services of one namespace must not keep the standbys of another asleep.
+        fair_share::interleave(&mut rates, |(.., service)| service.namespace());
+        rates.sort_by_key(|(serves, ..)| *serves);
         let used = serde_json::to_vec(heartbeat).map_or(usize::MAX, |json| json.len());
         let mut room = MAX_SIZE.min(MAX_HEARTBEAT_SIZE.saturating_sub(used));
         for (_, rate, cluster, service) in rates {

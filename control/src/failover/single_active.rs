@@ -2,6 +2,7 @@
 //! puts its results into each compilation: the fences for proxies, the reports for other clusters, and the tiers.
 
 mod inputs;
+mod limits;
 mod problems;
 mod servers;
 mod service;
@@ -22,7 +23,7 @@ use isthmus_mesh::{
     single_active::Memory,
     statement::{
         annex::Annex,
-        single_active::{Decision, View},
+        single_active::{Decision, Term, View},
     },
 };
 use isthmus_wire::feed::FenceReport;
@@ -30,7 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::service::Saved;
 pub(crate) use self::{inputs::Inputs, service::Service};
-use self::{inputs::SETTLE_MS, store::ActiveClusters};
+use self::{inputs::SETTLE_MS, limits::Decisions, store::ActiveClusters};
 use crate::health::HealthTracker;
 
 /// What the active replica sends to the other replicas.
@@ -94,12 +95,19 @@ impl SingleActiveServices {
         let previous = self.select(tiers);
         self.prepare_services(inputs);
         let mut changed = vec![];
+        let mut decisions = Decisions::default();
+        self.services.iter().filter(|(_, service)| service.is_decided()).for_each(|(name, _)| decisions.add(name));
         for (name, service) in &mut self.services {
             let failover = self.compiled.get(name);
             let had_endpoints = previous.get(name).is_some_and(|before| has_endpoints(before, inputs.cluster));
             let facts = inputs.facts(name, failover);
             let before = service.decision().cloned();
+            let was_decided = service.is_decided();
+            service.is_beyond_limit = !was_decided && facts.policy.is_some() && !decisions.has_room_for(name);
             service.advance(facts, had_endpoints, self.saved.get(name), inputs);
+            if !was_decided && service.is_decided() {
+                decisions.add(name);
+            }
             let after = service.decision().filter(|after| before.is_none_or(|before| before.record != after.record));
             changed.extend(after.map(|decision| (name.clone(), decision.clone())));
             let Some(failover) = failover.filter(|_| service.is_in_force()) else { continue };
@@ -147,8 +155,26 @@ impl SingleActiveServices {
         for (name, memory) in memories {
             self.services.get_mut(name).into_iter().for_each(|service| service.recall(memory, inputs));
         }
+        self.recall_saved(inputs);
         if inputs.is_leading {
             self.relayed = Replicated::default();
+        }
+    }
+
+    /// Restores the decisions that the store has lost, if no policy would keep their services closed. Otherwise a damaged
+    /// or missing store would end the mode, and let all clusters serve.
+    fn recall_saved(&mut self, inputs: &Inputs<'_>) {
+        // The first term may be only what a policy has proposed.
+        for (name, saved) in self.saved.iter().filter(|(_, saved)| saved.record.term != Term::default()) {
+            let is_lost = inputs.store.last().is_some_and(|stored| !stored.0.contains_key(name));
+            let is_known = self.services.get(name).is_some_and(|service| service.decision().is_some());
+            if is_lost && !is_known && !self.selected.contains(name) {
+                let mut memory = Memory::from(saved.record.clone());
+                memory.peers.clone_from(&saved.peers);
+                // This file is written late, so the record may be outdated, and is no reason to serve.
+                memory.rebuilt = saved.record.active == *inputs.cluster;
+                self.services.entry(name.clone()).or_insert_with(|| Service::new(name, inputs)).recall(&memory, inputs);
+            }
         }
     }
 
@@ -182,6 +208,9 @@ impl SingleActiveServices {
     /// Returns a service for the command of an operator.
     pub(crate) fn service_mut(&mut self, name: &ServiceName) -> Result<&mut Service, String> {
         let service = self.services.get_mut(name).filter(|service| service.is_in_force());
+        if let Some(problem) = service.as_ref().and_then(|service| service.limit_problem()) {
+            return Err(format!("{}; {}", problem.text, problem.remedy));
+        }
         service.ok_or_else(|| format!("no FailoverPolicy with singleActive applies to {name} in this cluster"))
     }
 
@@ -205,6 +234,7 @@ impl SingleActiveServices {
     /// Adds the reports and consents of this cluster.
     pub(crate) fn add_to(&self, annex: &mut Annex) {
         self.services.values().for_each(|service| service.add_to(annex));
+        limits::truncate(annex);
     }
 
     pub(crate) fn states(&self) -> Vec<SwitchoverState> {
@@ -254,9 +284,72 @@ pub(crate) fn is_standby_reason(reason: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_mesh::failover::tiers::{Tier, TierCluster, TierList};
+    use isthmus_mesh::{
+        failover::tiers::{Tier, TierCluster, TierList},
+        statement::single_active::Record,
+    };
 
     use super::*;
+    use crate::durable::{Response, Store};
+
+    fn decided_for_west() -> Record {
+        Record { term: Term { forced: 0, step: 3 }, ..Record::initial("west".parse().unwrap()) }
+    }
+
+    /// Runs a compilation in east, which is alone, with these stored decisions and with policies for these services.
+    fn advance(services: &mut SingleActiveServices, stored: ActiveClusters, with_policy: &[&str]) {
+        let cluster: ClusterName = "east".parse().unwrap();
+        let mut store = Store::default();
+        store.receive(Response { tenure: 0, value: Ok(stored) });
+        let mut failover = ServiceFailover::default();
+        Arc::make_mut(&mut failover.policy).single_active =
+            Some(SingleActive { initial_cluster: cluster.clone(), mode: SwitchMode::Manual });
+        let mut tiers = FailoverByService::default();
+        for name in with_policy {
+            tiers.insert(name.parse().unwrap(), failover.clone());
+        }
+        let inputs = Inputs {
+            cluster: &cluster,
+            is_leading: true,
+            remote_clusters: None,
+            operators: &[],
+            federation: &Default::default(),
+            liveness: &BTreeMap::new(),
+            has_gateway: true,
+            manager_fences: &|_| false,
+            resources: &Default::default(),
+            workloads: &Default::default(),
+            clients: &Default::default(),
+            store: &store,
+            now_ms: SETTLE_MS,
+            unix_ms: 1_800_000_000_000,
+        };
+        services.advance(&mut tiers, &inputs);
+    }
+
+    #[test]
+    fn only_the_namespace_with_too_many_decisions_gets_no_more() {
+        let deleted = (0..limits::MAX_DECISIONS).map(|number| format!("blogs/db-{number}").parse().unwrap());
+        let stored = ActiveClusters(deleted.map(|name| (name, decided_for_west().into())).collect());
+        let mut services = SingleActiveServices::default();
+        advance(&mut services, stored, &["blogs/db-0", "blogs/new", "shop/db"]);
+        let refusal = services.service_mut(&"blogs/new".parse().unwrap()).unwrap_err();
+        assert!(refusal.contains("250 services of blogs"), "{refusal}");
+        assert!(services.problems().iter().any(|problem| refusal.starts_with(&problem.text)));
+        for name in ["blogs/db-0", "shop/db"] {
+            assert!(services.service_mut(&name.parse().unwrap()).is_ok(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_mode_without_a_policy_outlives_the_loss_of_its_store() {
+        let name: ServiceName = "shop/db".parse().unwrap();
+        let mut before = SingleActiveServices::default();
+        advance(&mut before, ActiveClusters([(name.clone(), decided_for_west().into())].into()), &[]);
+        let mut after = SingleActiveServices::from_saved(before.saved().clone());
+        advance(&mut after, ActiveClusters::default(), &[]);
+        assert_eq!(after.fences().services[&name].record, decided_for_west());
+    }
 
     #[test]
     fn an_unready_active_cluster_is_not_replaced_by_a_ready_standby() {

@@ -8,6 +8,7 @@ use std::{
 use isthmus_config::compile::{Resources, ServiceFailover};
 use isthmus_mesh::{
     failover::precedence::predates_guarantees,
+    internal::fair_share,
     model::{ClusterHealth, Resource},
     name::{ClusterName, ServiceName},
     single_active::{Facts, Member},
@@ -57,7 +58,11 @@ impl Inputs<'_> {
     /// Returns the services on which other members report.
     pub(super) fn reported_services(&self) -> impl Iterator<Item = &ServiceName> {
         let contents = self.remote_clusters.into_iter().flat_map(|remote| remote.contents.values());
-        contents.filter_map(|contents| contents.annex()).flat_map(|annex| annex.single_active.keys().take(MAX_REPORTS))
+        contents.filter_map(|contents| contents.annex()).flat_map(|annex| {
+            let services = annex.single_active.keys();
+            let admitted = fair_share::admit(services.clone().map(|service| (service.namespace(), 1)), MAX_REPORTS);
+            services.zip(admitted).filter_map(|(service, fits)| fits.then_some(service))
+        })
     }
 
     /// Returns the facts without those about the local proxies. `failover` is missing while no cluster has the service.

@@ -10,6 +10,8 @@ use isthmus_mesh::{
     statement::single_active::Phase,
 };
 
+use super::limits::MAX_DECISIONS;
+
 /// What one cluster knows of one service.
 pub(super) struct Situation<'a> {
     pub(super) service: &'a ServiceName,
@@ -35,6 +37,16 @@ impl Situation<'_> {
             problems.push(self.problem(ProblemKind::Degraded, cluster, text, "check its disk or its API server"));
         }
         problems
+    }
+
+    pub(super) fn beyond_limit(&self) -> ReportedProblem {
+        let Self { service, cluster, .. } = *self;
+        let text = format!(
+            "{service} gets no active cluster, because {MAX_DECISIONS} services of {} have one, which is the limit",
+            service.namespace()
+        );
+        let remedy = "deleted services count too; list them with `isthmus switchover`, and end their mode with --end";
+        self.problem(NoActiveCluster, cluster, text, remedy)
     }
 
     /// Tells how to end a mode for which no policy asks any more.

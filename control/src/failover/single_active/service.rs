@@ -22,8 +22,8 @@ use super::{inputs::Inputs, problems::Situation, servers::Servers};
 /// What a replica of control keeps on its own disk of a service. Only release 0.4.0 reads the record and the peers here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
-    record: Record,
-    peers: BTreeSet<ClusterName>,
+    pub(super) record: Record,
+    pub(super) peers: BTreeSet<ClusterName>,
     servers: BTreeSet<EndpointId>,
 }
 
@@ -38,6 +38,8 @@ pub(crate) struct Service {
     ownership: Ownership,
     has_unmeshed_endpoints: bool,
     store_error: Option<String>,
+    /// True if its namespace has too many decisions for this service to get its first. It stays closed then.
+    pub(super) is_beyond_limit: bool,
 }
 
 impl Service {
@@ -51,6 +53,7 @@ impl Service {
             ownership: Ownership::default(),
             has_unmeshed_endpoints: false,
             store_error: None,
+            is_beyond_limit: false,
         }
     }
 
@@ -76,6 +79,7 @@ impl Service {
         saved: Option<&Saved>,
         inputs: &Inputs<'_>,
     ) {
+        facts.may_decide &= !self.is_beyond_limit;
         facts.was_unfenced = had_endpoints && !self.is_in_force();
         self.servers.ids.extend(saved.into_iter().flat_map(|saved| saved.servers.iter().cloned()));
         facts.servers = self.servers.update(&self.name, inputs);
@@ -87,6 +91,10 @@ impl Service {
 
     pub(super) fn is_in_force(&self) -> bool {
         self.arbiter.is_in_force(&self.facts)
+    }
+
+    pub(super) fn is_decided(&self) -> bool {
+        self.arbiter.decision_in_force().is_some()
     }
 
     pub(super) fn active(&self) -> &ClusterName {
@@ -198,7 +206,11 @@ impl Service {
     }
 
     pub(super) fn problems(&self) -> Vec<ReportedProblem> {
-        self.situation().problems()
+        self.limit_problem().map_or_else(|| self.situation().problems(), |problem| vec![problem])
+    }
+
+    pub(super) fn limit_problem(&self) -> Option<ReportedProblem> {
+        (self.is_beyond_limit && !self.is_decided()).then(|| self.situation().beyond_limit())
     }
 
     fn situation(&self) -> Situation<'_> {

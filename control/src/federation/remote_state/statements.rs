@@ -1,11 +1,14 @@
 //! The statements of one cluster.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_mesh::statement::{
     Content, Version,
     annex::Annex,
-    content_index::ContentIndex,
+    content_index::{ContentIndex, service_of_key},
     lww_map::{LwwMap, Outcome, Write},
 };
 use isthmus_wire::federation::SignedStatement;
@@ -16,6 +19,10 @@ use crate::remote_clusters::version_of;
 /// The maximum number of statements that are kept of one cluster, including deletions of this epoch. Ten thousand
 /// exports with three groups of endpoints each are 40,000.
 pub const MAX_STATEMENTS: usize = 100_000;
+/// Room beyond that limit, so that the namespace which has reached it does not stop the exports of the others.
+const RESERVE: usize = 25_000;
+/// A namespace with fewer statements than this may use the reserve.
+const SMALL_NAMESPACE: usize = 5000;
 
 /// The effect of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +33,7 @@ pub(super) enum Applied {
     Unchanged,
     /// The same or a newer statement is known.
     Stale,
-    /// The cluster has [`MAX_STATEMENTS`] already.
+    /// The cluster has [`MAX_STATEMENTS`] already, and its namespace has no claim to the reserve.
     TooMany,
 }
 
@@ -41,6 +48,8 @@ pub(super) struct ClusterStatements {
     lost: BTreeSet<String>,
     /// The keys whose content a retired federation key has signed. It has no version, so any statement replaces it.
     outdated: BTreeSet<String>,
+    /// The number of statements of each namespace. It is counted only once the limit is reached.
+    counts: Option<BTreeMap<String, usize>>,
     /// What is in force.
     contents: Arc<ContentIndex>,
     /// True if it was reported that there are too many.
@@ -53,7 +62,7 @@ impl ClusterStatements {
         let key = statement.key.clone();
         let version = version_of(&statement);
         let may_be_many = content.service().is_some() || matches!(content, Content::Deleted { .. });
-        if may_be_many && self.latest.len() >= MAX_STATEMENTS && self.latest.version(&key).is_none() {
+        if may_be_many && self.latest.version(&key).is_none() && !self.take_room(&key) {
             return Applied::TooMany;
         }
         let known = self.get(&key);
@@ -88,6 +97,31 @@ impl ClusterStatements {
         if has_changed { Applied::Changed } else { Applied::Unchanged }
     }
 
+    /// Returns true if there is room for a statement under a new key.
+    fn take_room(&mut self, key: &str) -> bool {
+        if self.latest.len() < MAX_STATEMENTS {
+            self.counts = None;
+            return true;
+        }
+        let Some(service) = service_of_key(key).filter(|_| self.latest.len() < MAX_STATEMENTS + RESERVE) else {
+            return false;
+        };
+        let counts = self.counts.get_or_insert_with(|| {
+            let mut counts = BTreeMap::<_, usize>::new();
+            for service in self.latest.iter().filter_map(|(key, ..)| service_of_key(key)) {
+                *counts.entry(service.namespace().to_owned()).or_default() += 1;
+            }
+            counts
+        });
+        let count = counts.get(service.namespace()).copied().unwrap_or_default();
+        // The cluster chooses the namespaces, and a statement that turns out to be stale must not add them without end.
+        let has_room = count < SMALL_NAMESPACE && counts.len() < MAX_STATEMENTS + RESERVE;
+        if has_room {
+            counts.insert(service.namespace().to_owned(), count + 1);
+        }
+        has_room
+    }
+
     /// Forgets the keys that a new epoch ends.
     fn begin_epoch(&mut self, epoch: Arc<Verified>, keys: Vec<String>) -> Applied {
         let before: Vec<_> = self.latest.iter().map(|(key, ..)| key.to_owned()).collect();
@@ -96,6 +130,7 @@ impl ClusterStatements {
             return Applied::Stale;
         }
         self.epoch = Some(epoch);
+        self.counts = None;
         self.lost.retain(|key| self.latest.get(key).is_some());
         let mut has_changed = false;
         for key in before.into_iter().chain(std::mem::replace(&mut self.outdated, listed)) {
@@ -165,5 +200,27 @@ impl ClusterStatements {
 
     pub(super) fn count(&self) -> usize {
         self.latest.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_mesh::statement::EXPORT_PREFIX;
+
+    use super::*;
+
+    #[test]
+    fn a_namespace_that_reaches_the_limit_leaves_room_for_the_others() {
+        let mut statements = ClusterStatements::default();
+        let mut apply = |service: &str| {
+            let key = format!("{EXPORT_PREFIX}{service}");
+            let statement = SignedStatement { key: key.clone(), epoch: 1, number: 1, ..SignedStatement::default() };
+            statements.apply(statement, &Content::Deleted { key })
+        };
+        for number in 0..MAX_STATEMENTS {
+            assert_ne!(apply(&format!("blogs/s{number}")), Applied::TooMany);
+        }
+        assert_eq!(apply("blogs/further"), Applied::TooMany);
+        assert_ne!(apply("shop/orders"), Applied::TooMany);
     }
 }

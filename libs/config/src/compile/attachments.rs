@@ -10,6 +10,7 @@ use std::{
 
 use isthmus_mesh::{
     changed_keys::is_same,
+    internal::fair_share,
     json_size::json_size,
     model::{
         Resource, StreamRoute,
@@ -164,10 +165,11 @@ impl Attachments {
             attached.with_streams.iter().filter_map(|object| attached.objects.get_key_value(object)).collect();
         with_streams.sort_by_key(|&(_, attachment)| attachment.routes().map(IngressRoutes::precedence));
         let mut by_server = BTreeMap::<u64, Vec<StreamRoute>>::new();
-        let mut bytes = 0;
-        for (object, attachment) in with_streams {
-            let size = json_size(&attachment.streams);
-            if bytes + size > MAX_ROUTE_BYTES {
+        let sizes =
+            with_streams.iter().map(|(object, attachment)| (&*object.namespace, json_size(&attachment.streams)));
+        let admitted = fair_share::admit(sizes, MAX_ROUTE_BYTES);
+        for ((object, attachment), fits) in with_streams.into_iter().zip(admitted) {
+            if !fits {
                 let reason = format!(
                     "Gateway {}/{} has reached the limit of 14 MiB of routes for TCP; divide its hosts among several Gateways",
                     gateway.namespace, gateway.name
@@ -175,7 +177,6 @@ impl Attachments {
                 findings.extend(objects.get(object).map(|located| located.finding(Kind::Invalid, "spec", reason)));
                 continue;
             }
-            bytes += size;
             attachment.streams.iter().for_each(|(id, route)| by_server.entry(*id).or_default().push(route.clone()));
         }
         for server in &mut ingress.servers {

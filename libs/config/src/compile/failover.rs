@@ -14,6 +14,7 @@ use isthmus_mesh::{
         tiers::{self, Exporter, TierList},
     },
     failover_policy::{BurnRate, Constraints, FailoverPolicy, PublishedPolicy},
+    internal::fair_share,
     model::{Endpoints, Group, TransitExclusion},
     name::{ClusterName, SYSTEM_NAMESPACE, ServiceName},
     objective::Objective,
@@ -29,6 +30,9 @@ use super::{
     routing::locality::ServiceLocality,
 };
 use crate::resource::Object;
+
+/// The most bytes of names in [`Policies::fencing_policies`]. They share one statement with the reports of the cluster.
+const MAX_FENCING_BYTES: usize = 64 << 10;
 
 /// The tiers of a service, and the policies that apply to it.
 #[derive(Clone, Debug, Default)]
@@ -128,7 +132,11 @@ impl Policies {
 
     /// Returns `namespace/name` of the local policies which say that the database's manager fences an old primary.
     pub(super) fn fencing_policies(&self) -> BTreeSet<String> {
-        self.local().filter(|written| written.manager_fences).map(|written| written.policy.full_name()).collect()
+        let names: Vec<_> = self.local().filter(|one| one.manager_fences).map(|one| one.policy.full_name()).collect();
+        // Without the name, other clusters take the safer view that no manager fences.
+        let sizes = names.iter().map(|name| (fair_share::namespace_in(name), name.len() + 3));
+        let admitted = fair_share::admit(sizes, MAX_FENCING_BYTES);
+        names.into_iter().zip(admitted).filter_map(|(name, fits)| fits.then_some(name)).collect()
     }
 
     fn local(&self) -> impl Iterator<Item = &Written> {

@@ -36,6 +36,7 @@ mod routing;
 mod scripts;
 mod security;
 mod services;
+mod shared_limits;
 mod support;
 mod telemetry;
 mod transit;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use isthmus_mesh::{
     failover::tiers::TierList,
     hash::fnv1a,
+    internal::fair_share::{self, namespace_in},
     name::{ClusterName, ServiceName},
     readiness::Finding,
 };
@@ -69,6 +70,7 @@ impl Rehearsal {
     /// Keeps the worst findings that a summary may have, and counts the others.
     #[must_use]
     pub fn limited(mut self) -> Self {
+        fair_share::interleave(&mut self.findings, |finding| finding.service.namespace());
         // A rate limit is a loss only under enough load, so most of these findings never show.
         self.findings
             .sort_by_key(|one| (one.accepted.is_some(), one.condition.above_per_minute.is_some(), one.severity));
@@ -110,7 +112,9 @@ impl Content for Rehearsal {
             self.lacks_dependencies = true;
         } else {
             let kept = self.accepted.len() / 2;
-            self.accepted = std::mem::take(&mut self.accepted).into_iter().take(kept).collect();
+            let mut accepted = Vec::from_iter(std::mem::take(&mut self.accepted));
+            fair_share::interleave(&mut accepted, |(service, _)| namespace_in(service));
+            self.accepted = accepted.into_iter().take(kept).collect();
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The problems that a cluster finds itself, and tells the others.
 
+use isthmus_mesh::internal::fair_share::{self, namespace_in};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -30,8 +31,9 @@ pub struct ReportedProblem {
 }
 
 impl ReportedProblem {
-    /// Cuts a list to the limits of a summary.
+    /// Cuts a list to the limits of a summary. The problems of one namespace push out only its own.
     pub fn limit(problems: &mut Vec<Self>) {
+        fair_share::interleave(problems, |problem| problem.service.as_deref().map_or("", namespace_in));
         problems.sort_by_key(|problem| !overview::ProblemKind::from(problem.kind).breaks_promise());
         problems.truncate(MAX_PROBLEMS);
         for problem in problems {

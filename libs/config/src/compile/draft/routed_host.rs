@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use isthmus_mesh::{
+    internal::fair_share,
     model::HostDefinition,
     name::ServiceName,
     statement::{Port, Protocol},
@@ -46,11 +47,12 @@ impl RoutedHost {
         let mut objects: Vec<_> = objects.iter().collect();
         objects.sort_by_key(|located| precedence(located));
         let mut routed = Self::default();
-        for located in objects {
+        let defines = |located: &Located| matches!(&located.object.body, Body::VirtualService(spec) if makes_known(located, spec, name, &host));
+        let sizes = objects.iter().map(|located| (located.namespace(), usize::from(defines(located))));
+        let admitted = fair_share::admit(sizes, MAX_DEFINITIONS);
+        for (located, fits) in objects.into_iter().zip(admitted) {
             match &located.object.body {
-                Body::VirtualService(spec)
-                    if routed.definitions.len() < MAX_DEFINITIONS && makes_known(located, spec, name, &host) =>
-                {
+                Body::VirtualService(spec) if fits && defines(located) => {
                     routed.add(located, spec, &host);
                 }
                 Body::VirtualService(_) => routed.report_unknown(located, "spec.hosts", name),

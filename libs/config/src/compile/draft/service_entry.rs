@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{
+    internal::fair_share,
     model::{Endpoint, HostDefinition, Reach},
     name::{EndpointId, ServiceName},
     statement::Port,
@@ -67,16 +68,22 @@ impl Host {
             }
         }
         entries.sort_by_key(|(located, _)| precedence(located));
-        let (is_taken, mut endpoints) = (has_service || !host.definitions.is_empty(), 0);
+        let is_taken = has_service || !host.definitions.is_empty();
+        let mut defined = vec![];
         for (located, spec) in entries {
             let Some((index, text)) = spec.host_of(name, located.namespace()) else { continue };
             let entry = Entry { located, spec, host: text, candidates: candidates(located.namespace()) };
-            let (definition, field) = (entry.definition(), format!("spec.hosts[{index}]"));
-            endpoints += definition.endpoints.len();
             if !spec.endpoints.is_empty() || spec.workload_selector.is_some() {
                 host.workload_namespaces.insert(located.namespace().to_owned());
             }
-            if let Some(reason) = host.refusal(name, is_taken, endpoints) {
+            let definition = entry.definition();
+            defined.push((entry, definition, index));
+        }
+        let admitted = admit(defined.iter().map(|(entry, definition, _)| (entry.located, definition.endpoints.len())));
+        for ((entry, definition, index), fits) in defined.into_iter().zip(admitted) {
+            let located = entry.located;
+            let field = format!("spec.hosts[{index}]");
+            if let Some(reason) = Self::refusal(name, is_taken, fits) {
                 host.findings.push(located.finding(Kind::Invalid, field, reason).advice_if(is_taken));
                 continue;
             }
@@ -87,13 +94,13 @@ impl Host {
         host
     }
 
-    fn refusal(&self, name: &ServiceName, is_taken: bool, endpoints: usize) -> Option<String> {
+    fn refusal(name: &ServiceName, is_taken: bool, fits: bool) -> Option<String> {
         if is_taken {
             return Some(format!(
                 "it names the Service {name}, which comes first; an entry without endpoints can add ports to it, and WorkloadEntries add endpoints"
             ));
         }
-        (self.definitions.len() >= MAX_DEFINITIONS || endpoints > MAX_ENDPOINTS).then(|| {
+        (!fits).then(|| {
             format!("a host has at most {MAX_DEFINITIONS} ServiceEntries and {MAX_ENDPOINTS} endpoints; merge them")
         })
     }
@@ -118,6 +125,16 @@ impl Host {
         let mut numbers = BTreeSet::new();
         self.definitions.iter().flat_map(|one| &one.ports).filter(|port| numbers.insert(port.port)).cloned().collect()
     }
+}
+
+/// Says for each entry, which comes with the number of its endpoints, whether it fits into both limits of its host.
+fn admit<'a>(entries: impl Iterator<Item = (&'a Located, usize)>) -> Vec<bool> {
+    let entries: Vec<_> = entries.map(|(located, endpoints)| (located.namespace(), endpoints)).collect();
+    let by_count = fair_share::admit(entries.iter().map(|(namespace, _)| (*namespace, 1)), MAX_DEFINITIONS);
+    let remaining =
+        entries.iter().zip(&by_count).map(|(&(namespace, size), fits)| (namespace, if *fits { size } else { 0 }));
+    let by_endpoints = fair_share::admit(remaining, MAX_ENDPOINTS);
+    by_count.iter().zip(by_endpoints).map(|(is_counted, has_room)| *is_counted && has_room).collect()
 }
 
 /// Defines an ExternalName Service. As in Kubernetes, its ports are not translated. `objects` are all that name it.

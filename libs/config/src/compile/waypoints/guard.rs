@@ -13,6 +13,7 @@ use std::{
 };
 
 use isthmus_mesh::{
+    internal::fair_share,
     json_size::json_size,
     model::{DestinationError, HostPolicies, HttpRoute, StreamRoute, WeightedDestination},
     name::ServiceName,
@@ -174,14 +175,18 @@ pub(crate) fn restrict(
     let own_objects = objects.of_service(name);
     let definitions = &mut draft.host.definitions;
     let is_host = !definitions.is_empty();
-    let mut bytes = 0;
-    for definition in definitions.iter_mut() {
+    let size = |namespace: &String| match guards.of_entries.get(namespace).map(|guard| &guard.judge) {
+        Some(Judge::Clients(policies)) => json_size(policies),
+        _ => 0,
+    };
+    let sizes = definitions.iter().map(|definition| (definition.namespace.as_str(), size(&definition.namespace)));
+    let admitted = fair_share::admit(sizes, egress::MAX_BYTES_OF_HOST);
+    for (definition, fits) in definitions.iter_mut().zip(admitted) {
         // The routes of other hosts and of ingresses may lead here too.
         match guards.of_entries.get(&definition.namespace).map(|guard| &guard.judge) {
             Some(Judge::Clients(policies)) => {
                 definition.guarded_endpoints.append(&mut definition.endpoints);
-                bytes += json_size(policies);
-                if bytes <= egress::MAX_BYTES_OF_HOST {
+                if fits {
                     definition.policies.clone_from(policies);
                 } else {
                     definition.policies = egress::too_large(&definition.namespace, own_objects, &mut findings);

@@ -6,6 +6,7 @@ use std::{
 };
 
 use isthmus_mesh::{
+    internal::fair_share,
     json_size::json_size,
     model::{DestinationError, HttpMatch, HttpRoute, StringMatch, WeightedDestination, ingress::VirtualHost},
     name::ServiceName,
@@ -51,14 +52,20 @@ impl Hosts {
         findings: &mut Vec<Finding>,
     ) -> Self {
         let mut by_host = BTreeMap::<String, Vec<Owned<'_>>>::new();
-        let mut bytes = 0;
+        let mut compiled = vec![];
         for (served, parts) in ingresses {
             let Some((located, spec)) = served.read(&sources.reader) else { continue };
             // `report_faults` has these findings.
             let routes = Compiler { sources, located, findings: &mut vec![] }.routes(spec, parts);
             let size: usize = routes.iter().map(|(host, route)| 2 * host.len() + json_size(route)).sum();
-            // The other half is for the servers with TLS.
-            if bytes + size > MAX_BYTES / 2 {
+            compiled.push((located, size, routes));
+        }
+        // The other half is for the servers with TLS.
+        let admitted =
+            fair_share::admit(compiled.iter().map(|(located, size, _)| (located.namespace(), *size)), MAX_BYTES / 2);
+        let mut bytes = 0;
+        for ((located, size, routes), fits) in compiled.into_iter().zip(admitted) {
+            if !fits {
                 findings.push(located.finding(Kind::Invalid, "spec.rules", TOO_LARGE.into()));
                 continue;
             }
