@@ -24,3 +24,9 @@ pub use self::{
     steering::{Alternatives, Answer, FULL_SHARE, Steering, SteeringMember},
     target::Target,
 };
+
+/// What the other crates of Isthmus need to show where a setting is wrong.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::public_dns::settings::{Field, Invalid, checked_settings};
+}

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use isthmus_mesh::{name::ClusterName, public_dns::DomainName};
+use isthmus_mesh::name::ClusterName;
 use serde::{Deserialize, Deserializer};
 use serde_saphyr::Spanned;
 
@@ -14,6 +14,7 @@ use super::{
 
 pub(super) type DependsOn = Shape<String, BTreeMap<String, Option<Extensible<Dependency>>>>;
 pub(super) type EnvironmentEntry = Shape<String, BTreeMap<String, Option<String>>>;
+pub(super) type DnsHosts = Shape<String, BTreeMap<String, Spanned<String>>>;
 pub(super) type EnvFiles = Shape<Shape<String, EnvFile>>;
 
 #[derive(Deserialize)]
@@ -37,10 +38,10 @@ pub(super) struct IngressEntry {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DnsEntry {
-    pub(super) zone: DomainName,
-    pub(super) clusters: Option<Shape<String, BTreeMap<ClusterName, DomainName>>>,
-    pub(super) names: Shape<String, BTreeMap<String, DomainName>>,
-    pub(super) ttl: Option<String>,
+    pub(super) zone: Spanned<String>,
+    pub(super) clusters: Option<Spanned<DnsHosts>>,
+    pub(super) names: Spanned<DnsHosts>,
+    pub(super) ttl: Option<Spanned<String>>,
 }
 
 impl Document {

@@ -69,6 +69,40 @@ fn a_public_zone_brings_the_ingresses_and_lists_all_clusters_by_default() {
 }
 
 #[test]
+fn a_mistake_in_the_public_zone_is_reported_with_the_line_of_its_entry() {
+    let section = "ingress:
+  dns:
+    names:
+      www: www.shop.test
+      api: api.shop.test
+    clusters:
+      east: east.shop.test
+      west: west.shop.test
+    zone: edge.shop.test
+    ttl: 20s
+";
+    load(&format!("{VALID}{section}")).unwrap();
+    for (right, wrong, line, reason) in [
+        ("api:", "'*':", 5, "a wildcard"),
+        ("api:", "WWW:", 5, "has www twice"),
+        ("api:", "api.edge.shop.test:", 5, "only the part before"),
+        ("api.shop.test", "https://api.shop.test", 5, "not a name in DNS"),
+        ("west:", "mars:", 8, "not in `clusters`"),
+        ("west:", "West:", 8, "only a-z"),
+        ("west.shop.test", "ns.edge.shop.test", 8, "is in the zone"),
+        ("west.shop.test", "www.shop.test", 8, "a host of visitors"),
+        ("edge.shop.test", "test", 9, "top-level domain"),
+        ("edge.shop.test", "edge..test", 9, "ingress.dns.zone"),
+        ("20s", "soon", 10, "such as 20s"),
+        ("20s", "2h", 10, "from 1s to 1h"),
+    ] {
+        let error = load(&format!("{VALID}{}", section.replace(right, wrong))).unwrap_err().to_string();
+        let line = VALID.lines().count() + line;
+        assert!(error.contains(reason) && error.contains(&format!("mesh.yaml:{line}:")), "{wrong}: {error}");
+    }
+}
+
+#[test]
 fn each_mistake_is_reported_with_its_line() {
     let mistakes = [
         ("[a, b]", "['${HOME}']", 2, "not a region or a zone"),

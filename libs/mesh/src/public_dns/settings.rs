@@ -30,6 +30,51 @@ pub struct Settings {
     pub addresses: Option<Target>,
 }
 
+/// A place in the settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Field {
+    /// The zone.
+    Zone,
+    /// The clusters as a whole.
+    Clusters,
+    /// The entry of one cluster.
+    Cluster(ClusterName),
+    /// The names as a whole.
+    Names,
+    /// The entry of one name.
+    Name(DomainName),
+    /// The time to live.
+    Ttl,
+    /// The addresses.
+    Addresses,
+}
+
+/// The first mistake in the settings.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Invalid {
+    /// Where it is.
+    pub field: Field,
+    /// The key of that field, and the reason.
+    pub message: String,
+}
+
+/// As [`Settings::new`].
+///
+/// # Errors
+/// Returns the first mistake with its place.
+pub fn checked_settings(
+    zone: DomainName,
+    clusters: BTreeMap<ClusterName, DomainName>,
+    names: BTreeMap<DomainName, DomainName>,
+    ttl: Option<Duration>,
+) -> Result<Settings, Invalid> {
+    let settings = Settings { zone, clusters, names, ttl: ttl.unwrap_or(DEFAULT_TTL), addresses: None };
+    settings.validate()?;
+    Ok(settings)
+}
+
 fn default_ttl() -> Duration {
     DEFAULT_TTL
 }
@@ -50,9 +95,7 @@ impl Settings {
         names: BTreeMap<DomainName, DomainName>,
         ttl: Option<Duration>,
     ) -> Result<Self, String> {
-        let settings = Self { zone, clusters, names, ttl: ttl.unwrap_or(DEFAULT_TTL), addresses: None };
-        settings.validate()?;
-        Ok(settings)
+        checked_settings(zone, clusters, names, ttl).map_err(|invalid| invalid.message)
     }
 
     /// Returns where visitors reach a cluster that has these `addresses`. `None`: the cluster is not listed.
@@ -83,44 +126,48 @@ impl Settings {
         matches!(target, Target::Alias(name) if name.is_in(&self.zone))
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), Invalid> {
         let zone = &self.zone;
+        let refuse = |field, message| Err(Invalid { field, message });
         if zone.parent().is_none() {
-            return Err(format!("zone: {zone} is a top-level domain; write a zone such as edge.example.com"));
+            let message = format!("zone: {zone} is a top-level domain; write a zone such as edge.example.com");
+            return refuse(Field::Zone, message);
         }
         if !(1..=Self::MAX_CLUSTERS).contains(&self.clusters.len()) {
-            return Err(format!("clusters: list 1 to {} clusters", Self::MAX_CLUSTERS));
+            return refuse(Field::Clusters, format!("clusters: list 1 to {} clusters", Self::MAX_CLUSTERS));
         }
         for (cluster, name_server) in &self.clusters {
             // It would need glue records, and no cluster could answer for the name server of one that it has never heard of.
-            if name_server.is_in(zone) {
-                return Err(format!("clusters.{cluster}: {name_server} is in the zone; give it a name outside {zone}"));
-            }
-            if self.names.values().any(|host| host == name_server) {
-                return Err(format!(
-                    "clusters.{cluster}: {name_server} is a host of visitors; give the name server its own name"
-                ));
-            }
-            if self.clusters.values().filter(|other| *other == name_server).count() > 1 {
-                return Err(format!("clusters: several clusters are called {name_server}; give each its own name"));
-            }
+            let message = if name_server.is_in(zone) {
+                format!("clusters.{cluster}: {name_server} is in the zone; give it a name outside {zone}")
+            } else if self.names.values().any(|host| host == name_server) {
+                format!("clusters.{cluster}: {name_server} is a host of visitors; give the name server its own name")
+            } else if self.clusters.values().filter(|other| *other == name_server).count() > 1 {
+                format!("clusters: several clusters are called {name_server}; give each its own name")
+            } else {
+                continue;
+            };
+            return refuse(Field::Cluster(cluster.clone()), message);
         }
         if !(1..=Self::MAX_NAMES).contains(&self.names.len()) {
-            return Err(format!("names: list 1 to {} names", Self::MAX_NAMES));
+            return refuse(Field::Names, format!("names: list 1 to {} names", Self::MAX_NAMES));
         }
         for name in self.names.keys() {
             if name.is_in(zone) {
-                return Err(format!("names.{name}: write only the part before {zone}, such as www"));
+                let message = format!("names.{name}: write only the part before {zone}, such as www");
+                return refuse(Field::Name(name.clone()), message);
             }
-            name.below(zone).map_err(|reason| format!("names: {reason}"))?;
+            if let Err(reason) = name.below(zone) {
+                return refuse(Field::Name(name.clone()), format!("names: {reason}"));
+            }
         }
         if !TTL_SECONDS.contains(&self.ttl.as_secs()) || self.ttl.subsec_nanos() > 0 {
-            return Err("ttl: write whole seconds from 1s to 1h".into());
+            return refuse(Field::Ttl, "ttl: write whole seconds from 1s to 1h".into());
         }
         if self.addresses.as_ref().is_some_and(|target| self.is_loop(target)) {
-            return Err(format!(
-                "addresses: a name in {zone} would lead to itself; write the name of the load balancer"
-            ));
+            let message =
+                format!("addresses: a name in {zone} would lead to itself; write the name of the load balancer");
+            return refuse(Field::Addresses, message);
         }
         Ok(())
     }
@@ -136,7 +183,7 @@ impl<'de> Deserialize<'de> for Settings {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // With `remote = "Self"`, this calls the derived function, and not the trait.
         let settings = Self::deserialize(deserializer)?;
-        settings.validate().map_err(D::Error::custom)?;
+        settings.validate().map_err(|invalid| D::Error::custom(invalid.message))?;
         Ok(settings)
     }
 }
