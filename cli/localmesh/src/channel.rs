@@ -39,7 +39,7 @@ impl Channel {
     pub(crate) async fn respond(&mut self, result: Result<Value>) -> Result<()> {
         match result {
             Ok(result) => self.send(&json!({ "ok": result })).await,
-            Err(reason) => self.send(&json!({ "error": format!("{reason:#}") })).await,
+            Err(reason) => self.send(&json!({ "error": isthmus_runtime::errors::chain(reason.as_ref()) })).await,
         }
     }
 

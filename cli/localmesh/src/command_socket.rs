@@ -27,6 +27,7 @@ use crate::{
         links::{LinkSelector, Links},
         settings::LinkChange,
     },
+    workloads::replacement::ReplaceRequest,
 };
 
 /// A request to a running mesh.
@@ -101,6 +102,7 @@ enum LaterCommand {
     Change(Change),
     Resume(ResumeRequest),
     Reload(ReloadRequest),
+    Replace(ReplaceRequest),
 }
 
 /// Creates the socket in the state directory.
@@ -140,6 +142,7 @@ async fn handle_connection(stream: UnixStream, mesh: &Mesh, down: &Notify) -> Re
                 lease::resume(mesh.workloads(), &request.workload, &mut client).await.map(|()| Value::Null)
             }
             Ok(LaterCommand::Reload(request)) => mesh.programs.reload(&mesh.workloads(), request).await,
+            Ok(LaterCommand::Replace(request)) => mesh.workloads().replace(request).await.map(|()| Value::Null),
             Err(_) => Err(anyhow!("invalid command: {reason}")),
         },
     };
@@ -159,7 +162,7 @@ async fn run_command(command: &MeshCommand, mesh: &Mesh, down: &Notify, client: 
         MeshCommand::Start { cluster, processes } => {
             let plan = mesh.plan.clone().with_added(&mesh.workloads().list());
             if let Some(cluster) = plan.cluster(cluster.as_str()) {
-                config_files::renew_enrolments(&plan, cluster, &mesh.state)?;
+                config_files::renew_or_keep_enrolments(&plan, cluster, &mesh.state)?;
             }
             json!({ "started": mesh.supervisor.start_killed(cluster, processes)? })
         }

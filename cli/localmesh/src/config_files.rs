@@ -1,5 +1,8 @@
 //! Writes the files that the processes of a plan need: keys, enrolments and configuration. Existing keys and edited
 //! files are kept.
+//!
+//! A start on a full disk works with the files of the run before. Their content is the same, apart from the expiry of
+//! enrolments, and a file with the right content is not written again.
 
 #[cfg(target_os = "linux")]
 mod access;
@@ -19,8 +22,14 @@ use isthmus_ca::{
     Ca, CaError, PluginCa,
     enrol::{self, EnrolmentRequest},
 };
-use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
-use isthmus_runtime::enrolment::Enrolment;
+use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports, public_dns::Settings};
+use isthmus_runtime::{
+    disk::{
+        self,
+        internal::{Options, Transaction},
+    },
+    enrolment::Enrolment,
+};
 use serde::Serialize;
 
 use crate::{
@@ -29,7 +38,7 @@ use crate::{
         bookinfo::{EXAMPLES, INGRESS_EXAMPLES},
         process::{Process, Role},
     },
-    state::StateDir,
+    state::{StateDir, unless_disk_is_full},
 };
 
 /// Enrolments stay valid for long, so that a cluster that was killed can be started again days later.
@@ -40,13 +49,39 @@ const ENROLMENT_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// # Errors
 /// Fails if a file cannot be written or a key cannot be created.
 pub fn write(plan: &Plan, state: &StateDir) -> Result<()> {
-    plan.clusters.iter().try_for_each(|cluster| write_cluster(plan, cluster, state))?;
-    let rules = state.path().join(prometheus::RULES_FILE);
-    fs::write(&rules, prometheus::RULES).with_context(|| format!("cannot write {}", rules.display()))?;
-    write_yaml(&state.path().join(prometheus::CONFIG_FILE), &prometheus::build(plan))
+    write_with(plan, state, None)
 }
 
-fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
+/// As [`write()`], for a mesh whose ingresses may serve a public zone.
+pub(crate) fn write_with(plan: &Plan, state: &StateDir, zone: Option<&Settings>) -> Result<()> {
+    for cluster in &plan.clusters {
+        prepare_cluster(plan, cluster, state)?;
+        stage_cluster(plan, cluster, state, zone)?.commit()?;
+        renew_or_keep_enrolments(plan, cluster, state)?;
+        // The examples would refer to services that do not exist.
+        if plan.clusters.iter().any(ClusterPlan::has_demo) {
+            unless_disk_is_full(write_examples(cluster, &state.config_dir(&cluster.name)))?;
+        }
+    }
+    unless_disk_is_full(write_monitoring(plan, state)).map(drop)
+}
+
+fn write_monitoring(plan: &Plan, state: &StateDir) -> Result<()> {
+    let mut change = Transaction::default();
+    let rules = state.path().join(prometheus::RULES_FILE);
+    change.write(&rules, prometheus::RULES.as_bytes(), Options::KEEP_MODE.unsynced())?;
+    stage_prometheus(&mut change, plan, state)?;
+    Ok(change.commit()?)
+}
+
+/// Each start writes this file anew, so nobody has to wait until it is on the disk.
+pub(crate) fn stage_prometheus(change: &mut Transaction, plan: &Plan, state: &StateDir) -> Result<()> {
+    let text = serde_saphyr::to_string(&prometheus::build(plan))?;
+    Ok(change.write(&state.path().join(prometheus::CONFIG_FILE), text.as_bytes(), Options::KEEP_MODE.unsynced())?)
+}
+
+/// Creates the directories and the federation key of a cluster.
+fn prepare_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
     let name = &cluster.name;
     for dir in [
         state.config_dir(name),
@@ -56,39 +91,71 @@ fn write_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result
     ] {
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    if let Some(settings) = &plan.host {
-        #[cfg(target_os = "linux")]
+    disk::remove_temporary_files(&state.cluster_dir(name));
+    #[cfg(target_os = "linux")]
+    if plan.host.is_some() {
         for dir in [state.config_dir(name), state.cacerts_dir(name)] {
             access::keep_readable(&dir);
         }
-        write_yaml(&state.config_dir(name).join(host::CLUSTER_FILE), &host::mesh_cluster(settings, cluster))?;
     }
     isthmus_runtime::federation_key::load_or_create(state.federation_key(name))
         .with_context(|| format!("the cluster {name} has no federation key"))?;
     for process in cluster.processes() {
         let dir = state.process_dir(name, &process.name);
         fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        if let Some(config) = process_config::build(plan, state, &process) {
-            write_yaml(&state.process_config(name, &process.name), &config)?;
-        }
-        if process.role != Role::App {
-            write_enrolment(plan, cluster, state, &process)?;
-        }
     }
-    // The examples would refer to services that do not exist.
-    if !plan.clusters.iter().any(ClusterPlan::has_demo) {
-        return Ok(());
+    Ok(())
+}
+
+/// Returns the change of all files that have the settings of a cluster.
+pub(crate) fn stage_cluster(
+    plan: &Plan,
+    cluster: &ClusterPlan,
+    state: &StateDir,
+    zone: Option<&Settings>,
+) -> Result<Transaction> {
+    let mut change = Transaction::default();
+    if let Some(settings) = &plan.host {
+        let path = state.config_dir(&cluster.name).join(host::CLUSTER_FILE);
+        stage_yaml(&mut change, &path, &host::mesh_cluster(settings, cluster))?;
     }
-    write_examples(cluster, &state.config_dir(name))
+    for process in cluster.processes() {
+        let Some(mut config) = process_config::build(plan, state, &process) else { continue };
+        if let Some(zone) = zone.filter(|_| process.role == Role::Control) {
+            crate::public_dns::add_zone(&mut config, zone, cluster)?;
+        }
+        stage_yaml(&mut change, &state.process_config(&cluster.name, &process.name), &config)?;
+    }
+    Ok(change)
 }
 
 /// Writes the enrolments of a cluster again, for processes that were down while its root was rotated.
 pub(crate) fn renew_enrolments(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
-    let mut enrolled = cluster.processes().into_iter().filter(|process| process.role != Role::App);
-    enrolled.try_for_each(|process| write_enrolment(plan, cluster, state, &process))
+    let mut change = Transaction::default();
+    for process in enrolled_processes(cluster) {
+        stage_enrolment(&mut change, plan, cluster, state, &process)?;
+    }
+    Ok(change.commit()?)
 }
 
-pub(crate) fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateDir, process: &Process) -> Result<()> {
+/// As [`renew_enrolments`]. On a full disk the earlier enrolments stay, if there are any.
+pub(crate) fn renew_or_keep_enrolments(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
+    let renewed = renew_enrolments(plan, cluster, state);
+    let has_earlier = enrolled_processes(cluster).all(|process| state.enrolment(&cluster.name, &process.name).exists());
+    if has_earlier { unless_disk_is_full(renewed).map(drop) } else { renewed }
+}
+
+pub(crate) fn enrolled_processes(cluster: &ClusterPlan) -> impl Iterator<Item = Process> + use<> {
+    cluster.processes().into_iter().filter(|process| process.role != Role::App)
+}
+
+pub(crate) fn stage_enrolment(
+    change: &mut Transaction,
+    plan: &Plan,
+    cluster: &ClusterPlan,
+    state: &StateDir,
+    process: &Process,
+) -> Result<()> {
     let path = state.enrolment(&cluster.name, &process.name);
     let workload = process.name.strip_suffix(".sidecar").and_then(|name| cluster.workload(name));
     let (namespace, account, name) = match workload {
@@ -107,7 +174,7 @@ pub(crate) fn write_enrolment(plan: &Plan, cluster: &ClusterPlan, state: &StateD
     let enrolment = mint(&ca_dir, &state.cacerts_dir(&cluster.name), &request)
         .with_context(|| format!("{} of {} has no enrolment token", process.name, cluster.name))?;
     let bytes = serde_json::to_vec_pretty(&enrolment)?;
-    isthmus_runtime::disk::write_atomic(&path, &bytes).with_context(|| format!("cannot write {}", path.display()))
+    Ok(change.write(&path, &bytes, Options::PRIVATE)?)
 }
 
 fn mint(ca_dir: &Path, cacerts: &Path, request: &EnrolmentRequest<'_>) -> Result<Enrolment, CaError> {
@@ -124,9 +191,8 @@ fn mint(ca_dir: &Path, cacerts: &Path, request: &EnrolmentRequest<'_>) -> Result
     enrol::mint(ca_dir, request)
 }
 
-pub(crate) fn write_yaml(path: &Path, value: &impl Serialize) -> Result<()> {
-    let text = serde_saphyr::to_string(value)?;
-    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
+pub(crate) fn stage_yaml(change: &mut Transaction, path: &Path, value: &impl Serialize) -> Result<()> {
+    Ok(change.write(path, serde_saphyr::to_string(value)?.as_bytes(), Options::KEEP_MODE)?)
 }
 
 /// Writes the configuration of the demo. Files that exist are kept, since people edit them.
@@ -134,12 +200,7 @@ fn write_examples(cluster: &ClusterPlan, dir: &Path) -> Result<()> {
     let has_app = |app: &str| cluster.workloads.iter().any(|workload| workload.app.as_deref() == Some(app));
     let of_ingress = INGRESS_EXAMPLES.iter().filter(|_| cluster.ingress().is_some());
     for example in EXAMPLES.iter().chain(of_ingress).filter(|example| example.app.is_none_or(has_app)) {
-        let path = dir.join(example.file);
-        if !path.exists() {
-            // Written atomically: an existing file is never replaced, so half a file would stay.
-            let result = isthmus_runtime::disk::write_atomic(&path, example.text.as_bytes());
-            result.with_context(|| format!("cannot write {}", path.display()))?;
-        }
+        disk::create_atomic(dir.join(example.file), example.text.as_bytes())?;
     }
     Ok(())
 }
@@ -167,6 +228,29 @@ mod tests {
         let has_root = |cluster: &ClusterPlan| Ca::exists_in(&state.process_dir(&cluster.name, "control").join("ca"));
         assert!(!has_root(&plan.clusters[0]));
         assert!(has_root(&plan.clusters[1]));
+    }
+
+    #[test]
+    fn a_second_start_changes_no_settings_and_a_failed_change_leaves_all_of_them() {
+        use std::os::unix::fs::MetadataExt;
+
+        let dir = tempfile::tempdir().unwrap();
+        let mut plan = bookinfo::plan(1, 1).unwrap().with_ingress(true);
+        let state = StateDir::new(dir.path()).unwrap();
+        let zone = crate::public_dns::of_demo(&plan).unwrap();
+        let control = state.process_config(&plan.clusters[0].name, "control");
+        let gateway = state.process_config(&plan.clusters[0].name, "gateway");
+        write_with(&plan, &state, zone.as_ref()).unwrap();
+        // The open file keeps its inode from being used again.
+        let first = fs::File::open(&control).unwrap();
+        let is_untouched = || first.metadata().unwrap().nlink() == 1;
+        write_with(&plan, &state, zone.as_ref()).unwrap();
+        assert!(is_untouched() && fs::read_to_string(&control).unwrap().contains("public_dns"));
+        fs::remove_file(&gateway).unwrap();
+        fs::create_dir(&gateway).unwrap();
+        plan.tuning.leaf_ttl_seconds = Some(600);
+        assert!(write_with(&plan, &state, zone.as_ref()).is_err());
+        assert!(is_untouched() && !fs::read_to_string(&control).unwrap().contains("leaf_ttl_seconds"));
     }
 
     #[test]

@@ -41,6 +41,9 @@ pub mod host;
 #[cfg(target_os = "linux")]
 mod host_change;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
+pub mod internal;
+#[cfg(target_os = "linux")]
 pub mod lease;
 #[cfg(target_os = "linux")]
 pub mod mesh;

@@ -12,6 +12,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use isthmus_client::{admin, federation};
 use isthmus_mesh::{name::ClusterName, ports};
+use isthmus_runtime::disk::internal::lack_of_space;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{sync::mpsc, time::sleep};
@@ -107,11 +108,8 @@ impl Mesh {
         }
         let network = EmulatedNetwork::for_plan(&plan)?;
         let mode = state.record_plan(&plan)?;
-        config_files::write(&plan, &state)?;
-        if let Some(settings) = &file.public_dns {
-            crate::public_dns::write(settings, &plan, &state)?;
-        }
-        file.write_config(&state)?;
+        config_files::write_with(&plan, &state, file.public_dns.as_ref())?;
+        file.stage_config(&state)?.commit()?;
         let supervisor = Supervisor::start(binary, state.clone(), vec![]);
         plan.processes().into_iter().for_each(|process| supervisor.add_or_adopt(process, children));
         let mesh = Self {
@@ -146,6 +144,8 @@ impl Mesh {
     /// Stops all processes of a machine's cluster. The programs of `isthmus run` go on, and wait for its next start.
     pub async fn suspend(&self) {
         self.supervisor.stop().await;
+        // If the disk is still full, the next start finds out which programs have ended.
+        let _ = self.workloads().catch_up_on_disk();
         let _ = std::fs::remove_file(self.state.socket());
     }
 
@@ -219,12 +219,20 @@ impl Mesh {
     pub async fn wait_for_components(&self) {
         for process in self.plan.processes() {
             self.progress.lock().step = Some(format!("waiting for {}", process.name));
-            while !self.is_ready(&process.cluster, &process.name).await {
+            while !self.is_ready(&process.cluster, &process.name).await && !self.waits_for_room(&process) {
                 sleep(RETRY_INTERVAL).await;
             }
         }
         let first_response_ms = u64::try_from(self.started_at.elapsed().as_millis()).ok();
         *self.progress.lock() = Progress { step: None, first_response_ms };
+    }
+
+    /// Returns true for a federation member that a full disk has stopped. Requests do not need it.
+    fn waits_for_room(&self, process: &Process) -> bool {
+        let status = self.supervisor.process(&process.cluster, &process.name);
+        process.role == Role::Federation
+            && status.is_some_and(|status| status.last_exit.is_some())
+            && lack_of_space(self.state.path()).is_some()
     }
 
     /// Waits for the federation member, then returns whether it has joined a mesh. Members keep this on disk.
@@ -233,6 +241,8 @@ impl Mesh {
         loop {
             match federation::status(federation_admin_address(cluster)).await {
                 Ok(status) => return Ok(status.get("joined").and_then(Value::as_bool).unwrap_or(false)),
+                // Nothing can be bootstrapped or joined without the member, so the mesh goes on with what it has.
+                Err(_) if cluster.processes().iter().any(|process| self.waits_for_room(process)) => return Ok(true),
                 Err(reason) if Instant::now() > until => {
                     let exit = self.last_exit(&cluster.name, Role::Federation);
                     return Err(

@@ -31,7 +31,10 @@ use std::{
 
 use anyhow::{Result, ensure};
 use isthmus_mesh::public_dns::Settings;
-use isthmus_runtime::disk::{make_dir, write_atomic};
+use isthmus_runtime::disk::{
+    internal::{Options, Transaction},
+    make_dir,
+};
 use serde_json::{Value, json};
 
 pub use self::reload::reload;
@@ -48,7 +51,6 @@ use crate::{
     plan::{ClusterPlan, Plan, bookinfo, workload_spec::WorkloadSpec},
     public_dns,
     state::StateDir,
-    workloads::files,
 };
 
 const MAX_CLUSTERS: usize = 50;
@@ -126,20 +128,25 @@ impl MeshFile {
         self.programs.iter().map(describe).collect()
     }
 
-    /// Replaces the configuration that was copied earlier. Old files go last, so that no policy lapses in between.
-    pub(crate) fn write_config(&self, state: &StateDir) -> Result<()> {
+    /// Returns the change that replaces the configuration that was copied earlier. Old files go last, so that no policy
+    /// lapses in between.
+    pub(crate) fn stage_config(&self, state: &StateDir) -> Result<Transaction> {
+        let mut change = Transaction::default();
         for cluster in &self.clusters {
             let folder = state.config_dir(&cluster.name).join(CONFIG_FOLDER);
             make_dir(&folder)?;
-            self.config.iter().try_for_each(|(name, text)| write_atomic(folder.join(name), text.as_bytes()))?;
-            for entry in fs::read_dir(&folder)? {
-                let entry = entry?;
+            // The folder is read before it has the temporary files of this change.
+            let present = fs::read_dir(&folder)?.collect::<Result<Vec<_>, _>>()?;
+            for (name, text) in &self.config {
+                change.write(&folder.join(name), text.as_bytes(), Options::KEEP_MODE)?;
+            }
+            for entry in present.iter().filter(|entry| !entry.path().is_dir()) {
                 if !self.config.contains_key(&*entry.file_name().to_string_lossy()) {
-                    files::remove(&entry.path())?;
+                    change.remove(&entry.path());
                 }
             }
         }
-        Ok(())
+        Ok(change)
     }
 
     /// Returns the plan of its clusters. The first cluster gets `first_number` in the address plan.

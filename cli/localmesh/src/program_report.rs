@@ -3,8 +3,9 @@
 //!
 //! The report is a file in control's state directory, with the JSON of `isthmus_dashboard::summary::Inventory`.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
+use isthmus_runtime::disk::internal::{Options, replace};
 use serde_json::{Value, json};
 
 use crate::{
@@ -34,9 +35,9 @@ pub async fn run(mesh: &Mesh) {
             if written.get(&cluster.name) == Some(&report) {
                 continue;
             }
-            // Control ignores half of a file, and each start writes it anew, so it needs neither a rename nor a sync.
-            let result = fs::write(mesh.state.process_dir(&cluster.name, "control").join(FILE), &report);
-            match result {
+            // Each start writes the report anew, so it needs no sync.
+            let file = mesh.state.process_dir(&cluster.name, "control").join(FILE);
+            match replace(&file, report.as_bytes(), Options::PRIVATE.unsynced()) {
                 Ok(()) => written.insert(&cluster.name, report),
                 // The next round tries again, and control reports a full disk itself.
                 Err(_) => written.remove(&cluster.name),

@@ -8,10 +8,10 @@ use isthmus_mesh::{
     public_dns::{DomainName, Settings, Target},
 };
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::{
-    config_files::{process_config, write_yaml},
-    plan::{Plan, process::Role},
+    plan::{ClusterPlan, Plan},
     state::StateDir,
 };
 
@@ -41,17 +41,13 @@ pub(crate) fn name_servers<'a>(
     clusters.map(|cluster| Ok((cluster.clone(), format!("ingress.{cluster}.{parent}").parse()?))).collect()
 }
 
-/// Adds the zone to the configuration of each listed cluster's control plane.
-pub(crate) fn write(settings: &Settings, plan: &Plan, state: &StateDir) -> Result<()> {
-    for cluster in plan.clusters.iter().filter(|cluster| settings.clusters.contains_key(&cluster.name)) {
+/// Adds the zone to the configuration of a cluster's control plane, if the zone lists that cluster.
+pub(crate) fn add_zone(config: &mut Value, settings: &Settings, cluster: &ClusterPlan) -> Result<()> {
+    if settings.clusters.contains_key(&cluster.name) {
         let mut settings = settings.clone();
         settings.addresses = cluster.ingress().map(|ingress| Target::Addresses([cluster.address_of(ingress)].into()));
-        for control in cluster.processes().iter().filter(|process| process.role == Role::Control) {
-            let mut config = process_config::build(plan, state, control).context("control is not planned")?;
-            let keys = config.as_object_mut().context("the configuration of control is no map")?;
-            keys.insert("public_dns".into(), serde_json::to_value(&settings)?);
-            write_yaml(&state.process_config(&cluster.name, &control.name), &config)?;
-        }
+        let keys = config.as_object_mut().context("the configuration of control is no map")?;
+        keys.insert("public_dns".into(), serde_json::to_value(&settings)?);
     }
     Ok(())
 }

@@ -13,14 +13,18 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{Read, Write},
+    io::Read,
     net::IpAddr,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, anyhow, bail};
 use isthmus_mesh::name::ClusterName;
-use isthmus_runtime::disk::{load_versioned, store_versioned, write_atomic};
+use isthmus_runtime::disk::{
+    DiskError, encode_versioned,
+    internal::{Options, Transaction, is_out_of_space},
+    load_versioned,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -146,7 +150,7 @@ impl StateDir {
     /// Fails if another process holds the lock, if the directory contains other files, or if it cannot be written.
     #[cfg(target_os = "linux")]
     pub fn lock(&self) -> Result<StateLock> {
-        use std::os::unix::fs::OpenOptionsExt;
+        use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
         if self.socket().as_os_str().len() > MAX_SOCKET_PATH_BYTES {
             bail!("{} is too long for a socket; choose a --state-dir with a shorter path", self.socket().display());
@@ -175,8 +179,10 @@ impl StateDir {
                 owner.trim()
             );
         }
-        file.set_len(0)?;
-        writeln!(file, "{}", std::process::id())?;
+        // The id serves only that message, so a full disk may refuse it. Overwriting needs no new room, unlike truncating first.
+        let owner = format!("{}\n", std::process::id());
+        let length = if file.write_all_at(owner.as_bytes(), 0).is_ok() { owner.len() } else { 0 };
+        let _ = file.set_len(length as u64);
         isthmus_runtime::disk::make_tree_private(&self.0)?;
         Ok(StateLock(file.try_clone()?))
     }
@@ -186,6 +192,14 @@ impl StateDir {
     /// # Errors
     /// Fails if the directory belongs to another mesh, whose keys and members would not match.
     pub fn record_plan(&self, plan: &Plan) -> Result<StartMode> {
+        let mut change = Transaction::default();
+        let mode = self.stage_plan(&mut change, plan)?;
+        change.commit()?;
+        Ok(mode)
+    }
+
+    /// As [`Self::record_plan`], as part of a transaction.
+    pub(crate) fn stage_plan(&self, change: &mut Transaction, plan: &Plan) -> Result<StartMode> {
         // It is the same mesh with and without ingresses, also for releases that know none.
         let ingress = plan.clusters.iter().any(|cluster| cluster.ingress().is_some());
         let plan = plan.clone().with_ingress(false);
@@ -202,7 +216,7 @@ impl StateDir {
         };
         let path = self.0.join("mesh.json");
         let text = serde_json::to_vec_pretty(&json!({ "format": FORMAT_VERSION, "plan": plan, "ingress": ingress }))?;
-        write_atomic(&path, &text).with_context(|| format!("cannot write {}", path.display()))?;
+        change.write(&path, &text, Options::PRIVATE)?;
         Ok(mode)
     }
 
@@ -290,16 +304,20 @@ impl StateDir {
     /// # Errors
     /// Fails if their file is damaged.
     pub fn added_workloads(&self) -> Result<Vec<AddedWorkload>> {
-        let file = load_versioned::<WorkloadsFile>(self.0.join(WORKLOADS_FILE), WORKLOADS_VERSION)?;
+        let file = load_versioned::<WorkloadsFile>(self.workloads_file(), WORKLOADS_VERSION)?;
         Ok(file.map(|file| file.workloads).unwrap_or_default())
     }
 
-    pub(crate) fn record_added_workloads(&self, workloads: &[AddedWorkload]) -> Result<()> {
-        let path = self.0.join(WORKLOADS_FILE);
-        if workloads.is_empty() && !path.exists() {
-            return Ok(());
-        }
-        Ok(store_versioned(path, WORKLOADS_VERSION, &WorkloadsFile { workloads: workloads.to_vec() })?)
+    pub(crate) fn workloads_file(&self) -> PathBuf {
+        self.0.join(WORKLOADS_FILE)
+    }
+
+    pub(crate) fn encode_workloads(&self, workloads: &[AddedWorkload]) -> Result<Vec<u8>> {
+        Ok(encode_versioned(
+            self.workloads_file(),
+            WORKLOADS_VERSION,
+            &WorkloadsFile { workloads: workloads.to_vec() },
+        )?)
     }
 
     /// Returns the plan of the mesh in this directory, with the workloads that were added.
@@ -325,6 +343,16 @@ impl StateDir {
                  Kubernetes cluster with --context"
             )
         })
+    }
+}
+
+/// Lets a write fail for lack of room, if the mesh works with the file as it is. Returns false if the write has failed.
+pub(crate) fn unless_disk_is_full(written: Result<()>) -> Result<bool> {
+    let Err(error) = written else { return Ok(true) };
+    if error.chain().filter_map(|cause| cause.downcast_ref::<DiskError>()).any(is_out_of_space) {
+        Ok(false)
+    } else {
+        Err(error)
     }
 }
 

@@ -4,10 +4,10 @@ use std::{
     fs::{self, File},
     io,
     path::Path,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use crate::{config_files, mesh::Mesh};
+use crate::{config_files, mesh::Mesh, plan::ClusterPlan, state::StateDir};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// A larger log is moved to `NAME.log.1`, which replaces the one before.
@@ -17,8 +17,6 @@ const RENEW_AFTER: Duration = Duration::from_secs(3600);
 
 /// Runs for ever. A step that fails is passed to `report`, and is tried again.
 pub async fn run(mesh: &Mesh, report: impl Fn(anyhow::Error)) {
-    // Only the wall clock counts the time for which the machine was suspended.
-    let mut renewed = SystemTime::now();
     loop {
         tokio::time::sleep(INTERVAL).await;
         for process in mesh.supervisor.processes() {
@@ -27,15 +25,24 @@ pub async fn run(mesh: &Mesh, report: impl Fn(anyhow::Error)) {
                 report(anyhow::Error::new(error).context(format!("cannot rotate {}", log.display())));
             }
         }
-        if renewed.elapsed().is_ok_and(|age| age < RENEW_AFTER) {
-            continue;
+        if let Err(error) = mesh.workloads().catch_up_on_disk() {
+            report(error);
         }
         let plan = &mesh.plan.clone().with_added(&mesh.workloads().list());
-        match plan.clusters.iter().try_for_each(|cluster| config_files::renew_enrolments(plan, cluster, &mesh.state)) {
-            Ok(()) => renewed = SystemTime::now(),
-            Err(error) => report(error),
+        for cluster in plan.clusters.iter().filter(|cluster| has_old_enrolment(cluster, &mesh.state)) {
+            if let Err(error) = config_files::renew_enrolments(plan, cluster, &mesh.state) {
+                report(error);
+            }
         }
     }
+}
+
+/// The files tell their age, because a start on a full disk keeps those of an earlier run.
+fn has_old_enrolment(cluster: &ClusterPlan, state: &StateDir) -> bool {
+    config_files::enrolled_processes(cluster).any(|process| {
+        let written = fs::metadata(state.enrolment(&cluster.name, &process.name)).and_then(|file| file.modified());
+        written.is_ok_and(|written| !written.elapsed().is_ok_and(|age| age < RENEW_AFTER))
+    })
 }
 
 /// Copies and truncates, because the process keeps its log open.

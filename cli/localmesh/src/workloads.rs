@@ -1,12 +1,20 @@
 //! Adds workloads to a running mesh, and removes them. Each gets an address, an enrolment and a sidecar. Copies of a
 //! workload with ports share a Service, which ends with the last copy.
 
-pub(crate) mod files;
+mod files;
 mod leases;
 mod registry;
+pub(crate) mod replacement;
+#[cfg(test)]
+mod tests;
 mod unbound_services;
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
@@ -21,12 +29,10 @@ use self::{
 };
 use crate::{
     plan::{
-        Plan,
-        process::{Process, Role},
-        sidecar_name,
+        Plan, sidecar_name,
         workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
     },
-    state::StateDir,
+    state::{StateDir, unless_disk_is_full},
     status::ProcessState,
     supervisor::Supervisor,
 };
@@ -42,6 +48,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct WorkloadState {
     registry: Mutex<Registry>,
+    /// True while a full disk has an older list of workloads than the registry.
+    is_unrecorded: AtomicBool,
     pub(crate) leases: Leases,
 }
 
@@ -65,27 +73,26 @@ impl Workloads<'_> {
         };
         let (returning, ended): (Vec<_>, Vec<_>) = self.state.added_workloads()?.into_iter().partition(returns);
         for workload in ended {
-            self.delete_files(&workload)?;
+            if !returning.iter().any(|other| other.spec.serves_name_of(&workload.spec)) {
+                files::remove_service(self.state, &workload.spec)?;
+            }
+            files::remove_sidecar(self.state, &workload)?;
             self.report_end(&workload);
         }
+        // On a full disk, each workload returns with the files of its last run.
         for workload in returning {
-            let name = sidecar_name(&workload.name);
-            let is_program = workload.kind == WorkloadKind::Program;
-            // Writing the files of a program's sidecar empties its directory, which a running sidecar still uses.
-            let sidecar = if is_program && children.contains_key(&name) {
-                Process { cluster: workload.spec.cluster.clone(), name, role: Role::Proxy, address: workload.address }
-            } else {
-                files::write_sidecar(self.plan, self.state, &workload)?
-            };
-            self.supervisor.add_or_adopt(sidecar, children);
-            if is_program {
+            unless_disk_is_full(files::change(|change| {
+                files::stage_sidecar(change, self.plan, self.state, &workload)
+            }))?;
+            self.supervisor.add_or_adopt(files::sidecar_of(&workload), children);
+            if workload.kind == WorkloadKind::Program {
                 self.added.leases.unclaimed.lock().push(workload.clone());
             } else {
-                self.publish(&workload)?;
+                unless_disk_is_full(self.publish(&workload))?;
             }
             registry.insert(workload);
         }
-        self.record(&registry)
+        self.record_when_possible(&registry)
     }
 
     /// Removes the restored workloads whose programs end before they have resumed their leases.
@@ -110,7 +117,7 @@ impl Workloads<'_> {
     /// Returns all added workloads.
     #[must_use]
     pub fn list(&self) -> Vec<AddedWorkload> {
-        self.added.registry.lock().active().cloned().collect()
+        self.added.registry.lock().list()
     }
 
     /// Adds a workload with its Service, and returns when its sidecar is ready.
@@ -133,15 +140,31 @@ impl Workloads<'_> {
 
     /// Writes the Service of a workload that has ports.
     pub(crate) fn publish(&self, workload: &AddedWorkload) -> Result<()> {
-        files::write_service(self.state, &workload.spec)
+        files::change(|change| files::stage_service(change, self.state, &workload.spec))
     }
 
     /// Removes a workload by its unique name, and returns when its sidecar has drained.
     ///
     /// # Errors
-    /// Fails if no such workload was added, or if its files cannot be deleted.
+    /// Fails if no such workload was added, or if its files cannot be deleted. A stored workload stays if its removal cannot
+    /// be recorded.
     pub async fn remove(&self, cluster: &ClusterName, name: &str) -> Result<()> {
-        let workload = self.added.registry.lock().begin_removal(cluster, name)?;
+        let workload = {
+            let mut registry = self.added.registry.lock();
+            let mut next = registry.clone();
+            let workload = next.begin_removal(cluster, name)?;
+            if workload.kind == WorkloadKind::Stored {
+                self.record(&next).with_context(|| format!("{name} stays, because its removal cannot be stored"))?;
+            }
+            *registry = next;
+            workload
+        };
+        self.tear_down(workload).await
+    }
+
+    /// Ends a workload whose removal has begun.
+    async fn tear_down(&self, workload: AddedWorkload) -> Result<()> {
+        let AddedWorkload { name, spec: WorkloadSpec { cluster, .. }, .. } = &workload;
         // The sidecar ends even if a file cannot be changed, because it holds the identity.
         let withdrawn = match workload.kind {
             WorkloadKind::Stored => self.withdraw(&workload),
@@ -177,12 +200,15 @@ impl Workloads<'_> {
     }
 
     async fn keep_if(&self, outcome: Result<()>, workload: AddedWorkload) -> Result<AddedWorkload> {
-        if outcome.is_err()
-            && let Err(error) = self.remove(&workload.spec.cluster, &workload.name).await
+        let Err(cause) = outcome else { return Ok(workload) };
+        // Another command may have removed the workload already.
+        let removed = self.added.registry.lock().begin_removal(&workload.spec.cluster, &workload.name);
+        if let Ok(workload) = removed
+            && let Err(error) = self.tear_down(workload).await
         {
             tracing::warn!(%error, "cannot remove a workload that did not start");
         }
-        outcome.map(|()| workload)
+        Err(cause)
     }
 
     /// Deletes the Service, unless another copy serves it or still drains, and records the remaining workloads.
@@ -192,20 +218,43 @@ impl Workloads<'_> {
         if !others.any(|other| other.spec.serves_name_of(&workload.spec)) {
             files::remove_service(self.state, &workload.spec)?;
         }
-        self.record(&registry)
+        self.record_when_possible(&registry)
     }
 
     fn record(&self, registry: &Registry) -> Result<()> {
-        files::record(self.plan, self.state, &registry.active().cloned().collect::<Vec<_>>())
+        files::change(|change| files::stage_list(change, self.plan, self.state, &registry.list()))
     }
 
-    fn start_sidecar(&self, workload: &AddedWorkload) -> Result<()> {
-        self.supervisor.add(files::write_sidecar(self.plan, self.state, workload)?, None)
+    /// Records what has happened already. On a full disk, [`Self::catch_up_on_disk`] does that later.
+    fn record_when_possible(&self, registry: &Registry) -> Result<()> {
+        let is_recorded = unless_disk_is_full(self.record(registry))?;
+        self.added.is_unrecorded.store(!is_recorded, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Records the workloads, if a full disk has refused that before.
+    pub(crate) fn catch_up_on_disk(&self) -> Result<()> {
+        let registry = self.added.registry.lock();
+        if self.added.is_unrecorded.load(Ordering::Relaxed) { self.record_when_possible(&registry) } else { Ok(()) }
     }
 
     async fn start(&self, workload: &AddedWorkload) -> Result<()> {
-        self.record(&self.added.registry.lock())?;
-        self.start_sidecar(workload)?;
+        {
+            let registry = self.added.registry.lock();
+            files::change(|change| {
+                files::stage_list(change, self.plan, self.state, &registry.list())?;
+                files::stage_sidecar(change, self.plan, self.state, workload)
+            })?;
+        }
+        self.start_sidecar(workload).await
+    }
+
+    /// Starts the sidecar of a workload whose files are written, and waits until it is ready.
+    async fn start_sidecar(&self, workload: &AddedWorkload) -> Result<()> {
+        let sidecar = files::sidecar_of(workload);
+        // Another workload with this name may have left its certificate and its configuration.
+        files::clear_state(self.state, &sidecar)?;
+        self.supervisor.add(sidecar, None)?;
         let AddedWorkload { name, spec: WorkloadSpec { cluster, .. }, .. } = workload;
         let health = SocketAddr::new(workload.address, ports::HEALTH);
         let deadline = Instant::now() + READY_TIMEOUT;

@@ -33,8 +33,6 @@ const NEEDS: &str = "needs.json";
 const DISK_VERSION: u32 = 1;
 /// A segment could grow beyond this only if the clock were set back.
 pub(super) const MAX_SEGMENT_SIZE: u64 = STEPS_PER_SEGMENT * MAX_RECORD_SIZE as u64;
-/// With fewer free bytes the disk counts as full: a state file is written anew before the old one is removed.
-const MIN_FREE_BYTES: u64 = 1 << 20;
 
 /// A handle to the directory. Clones share it.
 #[derive(Clone)]
@@ -97,7 +95,7 @@ impl Store {
         let (Some(mut has_failed), directory) = (writing, Arc::clone(&self.directory)) else { return };
         let is_disk_full = Arc::clone(&self.is_disk_full);
         spawn_blocking(move || {
-            is_disk_full.store(is_full(&directory), Ordering::Relaxed);
+            is_disk_full.store(disk::internal::lack_of_space(&directory).is_some(), Ordering::Relaxed);
             let result = records.iter().try_for_each(|record| append(&directory, record, unix_ms()));
             if let (Err(error), false) = (&result, *has_failed) {
                 tracing::warn!(directory = %directory.display(), %error, "the dashboard's series cannot be written; they have a gap");
@@ -123,12 +121,6 @@ impl Store {
         };
         spawn_blocking(read).await.unwrap_or_else(|_| Series::new(service, range, unix_ms()))
     }
-}
-
-/// A file system without a size, as some network file systems are, is never full.
-fn is_full(directory: &Path) -> bool {
-    rustix::fs::statvfs(directory)
-        .is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES)
 }
 
 /// Returns the names of the files that are not out of range, the oldest series last.

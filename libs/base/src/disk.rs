@@ -5,11 +5,16 @@
 
 pub mod chain;
 pub mod checksum;
+#[doc(hidden)]
+pub mod internal;
 #[cfg(unix)]
 mod private;
+mod replace;
+mod space;
 mod state_file;
 mod system;
 mod temporary;
+mod transaction;
 
 use std::{
     io::{self, Write},
@@ -24,9 +29,9 @@ use serde::{
 pub use checksum::checksum;
 #[cfg(unix)]
 pub use private::{create_private_files, make_private, make_tree_private};
+use replace::{Options, Staged};
 pub use state_file::StateFile;
 pub use system::create_private;
-use temporary::Temporary;
 pub use temporary::remove_temporary_files;
 
 /// An error of a state file.
@@ -106,12 +111,13 @@ pub fn make_dir(path: &Path) -> Result<(), DiskError> {
     system::create_private_dirs(path).map_err(|error| DiskError::io("create directory", path, error))
 }
 
-/// Replaces a file: writes a temporary file, syncs it, renames it and syncs the directory. The mode is 0600.
+/// Replaces a file: writes a temporary file, syncs it, renames it and syncs the directory. The mode is 0600. The file keeps
+/// its owner, and a symbolic link keeps leading to it. A file that has these bytes already is left alone.
 ///
 /// # Errors
 /// [`DiskError::Io`]. The old file is unchanged then.
 pub fn write_atomic(path: impl AsRef<Path>, bytes: &[u8]) -> Result<(), DiskError> {
-    write_atomic_with(path, |file| file.write_all(bytes)).map(drop)
+    replace::replace(path.as_ref(), bytes, Options::PRIVATE)
 }
 
 /// Does the same with what `write` writes, for content that should not be in memory as a whole. Returns its size in bytes.
@@ -122,10 +128,9 @@ pub fn write_atomic_with(
     path: impl AsRef<Path>,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<u64, DiskError> {
-    let path = path.as_ref();
-    let (temporary, size) = write_temporary(path, write)?;
-    std::fs::rename(&temporary.path, path).map_err(|error| DiskError::io("replace", path, error))?;
-    sync_dir(path)?;
+    let staged = Staged::new(path.as_ref(), Options::PRIVATE, write)?;
+    let size = staged.size;
+    staged.commit()?;
     Ok(size)
 }
 
@@ -150,31 +155,7 @@ pub fn create_atomic(path: impl AsRef<Path>, bytes: &[u8]) -> Result<bool, DiskE
     if path.exists() {
         return Ok(false);
     }
-    let (temporary, _) = write_temporary(path, |file| file.write_all(bytes))?;
-    let linked = std::fs::hard_link(&temporary.path, path);
-    drop(temporary);
-    match linked {
-        Ok(()) => sync_dir(path).map(|()| true),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => Err(DiskError::io("create", path, error)),
-    }
-}
-
-/// Returns the new file, and its size in bytes.
-fn write_temporary(
-    path: &Path,
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<(Temporary, u64), DiskError> {
-    let failed = |error| DiskError::io("write", path, error);
-    let mut temporary = Temporary::beside(path).map_err(failed)?;
-    let size = temporary.fill(write).map_err(failed)?;
-    Ok((temporary, size))
-}
-
-fn sync_dir(path: &Path) -> Result<(), DiskError> {
-    let Some(dir) = path.parent() else { return Ok(()) };
-    let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-    system::sync_dir(dir).map_err(|error| DiskError::io("sync directory", dir, error))
+    Staged::new(path, Options::PRIVATE, |file| file.write_all(bytes))?.commit_if_absent()
 }
 
 /// Reads a file. Returns `None` if it does not exist.

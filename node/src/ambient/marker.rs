@@ -1,16 +1,11 @@
 //! A file on the node for each pod that has rules. It is written before the rules and removed after them, so an agent of
 //! any generation finds the rules of a pod that left while no agent ran. Releases share it, so fields are only ever added.
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    io::{self, Write},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, fs, io, path::PathBuf, sync::Arc};
 
 use isthmus_capture::ambient::ListenerPorts;
 use isthmus_mesh::model::NodePod;
+use isthmus_runtime::disk::internal::{Options, replace};
 use serde::{Deserialize, Serialize};
 
 use crate::namespace::CaptureError;
@@ -93,10 +88,8 @@ impl Markers {
     pub(crate) fn write(&self, uid: &str, marker: &Marker) -> Result<(), CaptureError> {
         self.at(uid, |path| {
             fs::create_dir_all(&self.0)?;
-            let mut file = tempfile::NamedTempFile::new_in(&self.0)?;
-            file.write_all(&serde_json::to_vec(marker)?)?;
-            file.persist(path)?;
-            Ok(())
+            // The rules of a pod do not outlast a loss of power either.
+            replace(path, &serde_json::to_vec(marker)?, Options::PRIVATE.unsynced()).map_err(io::Error::other)
         })
     }
 

@@ -8,11 +8,15 @@
 //! which runtimes load too. Such a file has only one plugin, so the plugin then *wraps* the original, and runs its plugins itself.
 
 use std::{
-    fs,
-    io::{self, Write},
+    fs, io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
+use isthmus_runtime::disk::{
+    DiskError,
+    internal::{Options, Staged},
+};
 use serde_json::{Map, Value, json};
 
 use super::{NAME, VERSIONS, WRAPPER_NAME};
@@ -41,6 +45,8 @@ pub(super) enum ConflistError {
     Changed(PathBuf),
     #[error("cannot read or write {}: {cause}", .path.display())]
     Io { path: PathBuf, cause: io::Error },
+    #[error(transparent)]
+    Write(#[from] DiskError),
 }
 
 /// Makes the plugin part of the configuration that the runtime uses, which is the first by name. Returns true if it was
@@ -114,8 +120,8 @@ fn write_own(path: &Path, original: &Path, content: &Value) -> Result<bool, Conf
     if present.as_ref() == Some(content) {
         return Ok(false);
     }
-    let failed = |cause| ConflistError::Io { path: path.to_owned(), cause };
-    stage(original, content).map_err(failed)?.persist(path).map_err(|error| failed(error.error))?;
+    let metadata = fs::metadata(original).map_err(|cause| ConflistError::Io { path: original.to_owned(), cause })?;
+    stage(path, content, Options::with_mode(metadata.mode() & 0o777))?.commit()?;
     Ok(true)
 }
 
@@ -217,21 +223,17 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<Value>)) -> Result<bool, Confl
     if edited == original {
         return Ok(false);
     }
-    let temporary = stage(path, &edited).map_err(failed)?;
+    let staged = stage(path, &edited, Options::KEEP_MODE)?;
     if fs::read(path).map_err(failed)? != text {
         return Err(ConflistError::Changed(path.to_owned()));
     }
-    temporary.persist(path).map_err(|error| failed(error.error))?;
+    staged.commit()?;
     Ok(true)
 }
 
-/// Writes a file beside `original`, with the same permissions. Its name has no extension that a runtime loads.
-fn stage(original: &Path, content: &Value) -> io::Result<tempfile::NamedTempFile> {
-    let mut temporary = tempfile::NamedTempFile::new_in(original.parent().unwrap_or(original))?;
-    temporary.write_all(format!("{content:#}\n").as_bytes())?;
-    temporary.as_file().set_permissions(fs::metadata(original)?.permissions())?;
-    temporary.as_file().sync_all()?;
-    Ok(temporary)
+/// Writes the new content of a file. Until the commit, its name has no extension that a runtime loads.
+fn stage(path: &Path, content: &Value, options: Options) -> Result<Staged, DiskError> {
+    Staged::new(path, options, |file| file.write_all(format!("{content:#}\n").as_bytes()))
 }
 
 #[cfg(test)]

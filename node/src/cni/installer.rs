@@ -10,7 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use isthmus_runtime::{config::load_yaml, drain::Drain, logs::OnChange};
+use isthmus_runtime::{
+    config::load_yaml,
+    disk::internal::{Options, replace},
+    drain::Drain,
+    logs::OnChange,
+};
 use prometheus::{IntGauge, Registry};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -84,7 +89,8 @@ impl Installer {
     /// Runs until `end` drains. A failure does not end the agent, which captures pods without the plugin too.
     pub(crate) async fn run(mut self, registry: Registry, status: watch::Receiver<Status>, end: Drain) {
         // Without the file a predecessor withdraws the plugin, and this agent restores it a second later.
-        let _ = fs::write(self.host_root.join(NEWEST_FILE), &status.borrow().description.name);
+        let name = status.borrow().description.name.clone();
+        let _ = replace(&self.host_root.join(NEWEST_FILE), name.as_bytes(), Options::KEEP_MODE.unsynced());
         let mut last_failure = OnChange::default();
         let mut gauge = None;
         let mut seen = None;

@@ -6,10 +6,14 @@
 use std::{
     collections::BTreeSet,
     ffi::OsStr,
-    fs::{self, File, Permissions},
+    fs::{self, File},
     io::{self, Read},
-    os::unix::fs::PermissionsExt,
     path::Path,
+};
+
+use isthmus_runtime::disk::{
+    internal::{Options, Staged},
+    remove_temporary_files,
 };
 
 use super::{NAME, WRAPPER_NAME};
@@ -26,6 +30,8 @@ const PROGRAM: &str = "isthmus";
 pub(super) fn install(bin_dir: &Path, on_node: &Path) -> io::Result<()> {
     let directory = bin_dir.join(HOME);
     fs::create_dir_all(directory.join(":"))?;
+    // An agent that was killed while it copied has left a file as large as the program.
+    remove_temporary_files(&directory);
     let maps = fs::read_to_string("/proc/self/maps")?;
     let libraries = libraries(&maps);
     for (name, path) in &libraries {
@@ -60,13 +66,8 @@ fn libraries(maps: &str) -> BTreeSet<(&str, &Path)> {
 
 /// Replaces an executable file in one step. The runtime may be running the previous one.
 fn replace(path: &Path, mut content: impl Read) -> io::Result<()> {
-    let mut temporary = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
-    io::copy(&mut content, temporary.as_file_mut())?;
-    temporary.as_file().set_permissions(Permissions::from_mode(0o755))?;
-    // After a crash of the node, an empty file would keep every pod from starting.
-    temporary.as_file().sync_all()?;
-    // A file that is open for writing cannot be run, so it is closed first.
-    Ok(temporary.into_temp_path().persist(path)?)
+    let staged = Staged::new(path, Options::with_mode(0o755), |file| io::copy(&mut content, file).map(drop));
+    staged.and_then(Staged::commit).map_err(io::Error::other)
 }
 
 #[cfg(test)]

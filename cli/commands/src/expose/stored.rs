@@ -1,12 +1,10 @@
 //! Adds, replaces and removes the workloads of one name.
 
-use std::net::TcpListener;
-
 use anyhow::{Context, Result, ensure};
-use isthmus_access::json::text_at;
 use isthmus_args::StoredWorkloadArgs;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
+    internal::{ReplaceRequest, check_ports_are_free},
     plan::workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
     state::StateDir,
 };
@@ -86,26 +84,22 @@ async fn reconcile(state: &StateDir, side: Side, named: &WorkloadSpec, wanted: &
     // The user's ssh session may lead through a sidecar that is replaced, and its end must not end this command.
     let _hangups = signal(SignalKind::hangup())?;
     let present = find(state, side, named)?;
-    for workload in present.iter().filter(|workload| !wanted.contains(&workload.spec)) {
-        send_command(state, &MeshCommand::Remove { cluster: named.cluster.clone(), name: workload.name.clone() })
-            .await?;
+    let outdated = present.iter().filter(|workload| !wanted.contains(&workload.spec));
+    let outdated: Vec<_> = outdated.map(|workload| workload.name.clone()).collect();
+    let missing = wanted.iter().filter(|spec| present.iter().all(|workload| workload.spec != **spec));
+    let missing: Vec<_> = missing.cloned().collect();
+    let is_replacement = !outdated.is_empty() && !missing.is_empty();
+    if is_replacement
+        && ReplaceRequest::new(named.cluster.clone(), outdated.clone(), missing.clone()).send(state).await?
+    {
+        return Ok(());
     }
-    for spec in wanted.iter().filter(|spec| present.iter().all(|workload| workload.spec != **spec)) {
-        check_ports_are_free(spec)?;
-        send_command(state, &MeshCommand::Add { spec: Box::new(spec.clone()) }).await?;
+    for name in outdated {
+        send_command(state, &MeshCommand::Remove { cluster: named.cluster.clone(), name }).await?;
     }
-    Ok(())
-}
-
-/// Sidecars listen with SO_REUSEPORT, so two of them would share a port without an error.
-fn check_ports_are_free(spec: &WorkloadSpec) -> Result<()> {
-    let mut held = vec![];
-    for address in items(spec, "forwards").map(|forward| text_at(forward, "/address")) {
-        match TcpListener::bind(address) {
-            // Earlier settings may have the address of a bridge that is down at present.
-            Err(error) if error.kind() == std::io::ErrorKind::AddrNotAvailable => {}
-            bound => held.push(bound.with_context(|| format!("choose another port than {address}"))?),
-        }
+    for spec in missing {
+        check_ports_are_free(&spec)?;
+        send_command(state, &MeshCommand::Add { spec: Box::new(spec) }).await?;
     }
     Ok(())
 }

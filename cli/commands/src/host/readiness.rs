@@ -12,6 +12,7 @@ use isthmus_localmesh::{
     state::StateDir,
     status::{ProcessState, ProcessStatus, Status},
 };
+use isthmus_runtime::disk::internal::lack_of_space;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,17 +25,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A process that has ended this often is not expected to start. It may have found its port still taken at first.
 const MAX_EXITS: u32 = 3;
 
-/// Waits until control, the federation member and the gateway are ready, and checks that the member is in a mesh.
+/// Waits until control, the federation member and the gateway are ready, and checks that the member is in a mesh. A full
+/// disk may stop the member, and the cluster then serves without it.
 pub async fn wait_until_ready(state: &StateDir, service: Service, cluster: &ClusterPlan) -> Result<()> {
     let began = Instant::now();
     let ready = async {
         loop {
-            if let Some(status) = status(state).await {
+            if let Some(mut status) = status(state).await {
+                let waits_for_room = lack_of_space(state.path()).is_some() && take_stopped_member(&mut status);
                 check_exits(&status, began.elapsed())?;
-                if status.first_response_ms.is_some()
-                    && let Ok(member) = federation::status(federation_admin_address(cluster)).await
-                {
-                    return check_joined(&member);
+                if status.first_response_ms.is_some() {
+                    if waits_for_room {
+                        return Ok(());
+                    }
+                    if let Ok(member) = federation::status(federation_admin_address(cluster)).await {
+                        return check_joined(&member);
+                    }
                 }
             }
             sleep(POLL_INTERVAL).await;
@@ -42,8 +48,19 @@ pub async fn wait_until_ready(state: &StateDir, service: Service, cluster: &Clus
     };
     timeout(READY_TIMEOUT, ready).await.ok().with_context(|| {
         let seconds = READY_TIMEOUT.as_secs();
-        format!("the cluster is not ready after {seconds} s; see `isthmus status` and {}", service.log(state))
+        let remedy = match lack_of_space(state.path()) {
+            // The log is on that disk, and so lacks the reason.
+            Some(lack) => format!("its disk is full ({lack}), so free some space and repeat the command"),
+            None => format!("see `isthmus status` and {}", service.log(state)),
+        };
+        format!("the cluster is not ready after {seconds} s; {remedy}")
     })?
+}
+
+/// Removes the federation member from a status if it has ended since the start. Returns true if it did.
+fn take_stopped_member(status: &mut Status) -> bool {
+    let has_stopped = |process: &mut ProcessStatus| process.role == Role::Federation && process.last_exit.is_some();
+    status.clusters.iter_mut().any(|cluster| cluster.processes.extract_if(.., has_stopped).count() > 0)
 }
 
 /// Waits until a component keeps ending, and returns the reason.

@@ -1,8 +1,8 @@
 //! Runs `isthmus host serve`: as a systemd service where that is possible, and otherwise in the background.
 
 use std::{
-    fs::{self, File, Permissions},
-    os::unix::{fs::PermissionsExt, process::CommandExt},
+    fs::{self, File},
+    os::unix::process::CommandExt,
     path::Path,
     process::{Command, Stdio},
     time::Duration,
@@ -10,7 +10,13 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use isthmus_localmesh::state::{SYSTEM_DIR, StateDir};
-use isthmus_runtime::{disk, users::current_user_id};
+use isthmus_runtime::{
+    disk::{
+        self,
+        internal::{Options, replace},
+    },
+    users::current_user_id,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     net::UnixStream,
@@ -64,8 +70,7 @@ impl Service {
             return Ok(());
         }
         let is_new = !self.is_installed();
-        disk::write_atomic(Path::new(UNIT_FILE), unit(&isthmus_binary()?)?.as_bytes())?;
-        fs::set_permissions(UNIT_FILE, Permissions::from_mode(0o644))?;
+        replace(Path::new(UNIT_FILE), unit(&isthmus_binary()?)?.as_bytes(), Options::with_mode(0o644))?;
         systemctl(if is_new { &["enable", UNIT] } else { &["daemon-reload"] })
     }
 

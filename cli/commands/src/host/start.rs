@@ -1,7 +1,5 @@
 //! `isthmus host start`: creates this machine's cluster or changes it, and makes sure that it runs.
 
-use std::os::unix::fs::MetadataExt;
-
 use anyhow::{Context, Result, bail};
 use isthmus_args::HostStartArgs;
 use isthmus_localmesh::{
@@ -11,7 +9,7 @@ use isthmus_localmesh::{
     state::StateDir,
 };
 use isthmus_output::{OutputArgs, stderr, stdout};
-use isthmus_runtime::users::current_user_id;
+use isthmus_runtime::{disk::internal::lack_of_space, users::current_user_id};
 use serde_json::json;
 
 use super::{denials, membership, preparation, readiness, service::Service, settings};
@@ -105,11 +103,13 @@ fn store(state: &StateDir, plan: &Plan) -> Result<()> {
     if state.host_plan()?.host == plan.host {
         return Ok(());
     }
-    wait_for_free_addresses(plan).context("the cluster stays stopped, and keeps its earlier settings")?;
-    state.record_plan(plan)?;
-    // The service has a user of its own, which has to read what root has written.
-    let directory = std::fs::metadata(state.path())?;
-    Ok(std::os::unix::fs::lchown(state.path().join("mesh.json"), Some(directory.uid()), None)?)
+    let refusal = "the cluster stays stopped, and keeps its earlier settings";
+    wait_for_free_addresses(plan).context(refusal)?;
+    // The plan alone might still fit, and the start would then fail at the files that follow from it.
+    if let Some(lack) = lack_of_space(state.path()) {
+        bail!("{refusal}: the disk of {} is full ({lack}); free some space first", state.path().display());
+    }
+    state.record_plan(plan).map(drop).context(refusal)
 }
 
 fn print(state: &StateDir, plan: &Plan, service: Service, changed: &Changed, output: OutputArgs) -> Result<()> {
@@ -118,6 +118,12 @@ fn print(state: &StateDir, plan: &Plan, service: Service, changed: &Changed, out
     if let Service::Background { missing } = service {
         stderr::write_line(format!(
             "no service is installed, because that needs {missing}; after a reboot, run `isthmus host start` again"
+        ));
+    }
+    if let Some(lack) = lack_of_space(state.path()) {
+        stderr::write_line(format_args!(
+            "the disk of {} is full ({lack}); requests go on, and changes wait until you free some space",
+            state.path().display()
         ));
     }
     for sidecar in &changed.outdated_sidecars {

@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use isthmus_runtime::disk::internal::{Transaction, lack_of_space};
 
 use super::{
     components::{self, Configs},
@@ -64,13 +65,27 @@ impl Changer {
         let earlier = mesh.state.host_plan()?;
         ensure!(earlier.host.as_ref() == Some(&change.from), "another change came first; repeat the command");
         check_port(change)?;
-        let plan = Plan { host: Some(change.to.clone()), ..earlier.clone() };
+        // The federation member would not come back from its restart.
+        if let Some(lack) = lack_of_space(mesh.state.path()) {
+            bail!(
+                "the disk of {} is full ({lack}); free some space, and repeat the command",
+                mesh.state.path().display()
+            );
+        }
+        let plan = Plan { host: Some(change.to.clone()), ..earlier };
+        let (cluster, _) = plan.host_cluster()?;
+        // Both ends of the trial get their room now, because the disk may fill up meanwhile.
+        let settings = config_files::stage_cluster(&plan, cluster, &mesh.state, None)?;
+        let reversal = settings.reversal()?;
+        let mut record = Transaction::default();
+        mesh.state.stage_plan(&mut record, &plan)?;
         let peers = components::reached_clusters(mesh).await;
         let sidecars = Outdated::all(mesh);
         let mut restarted = vec![];
         let trial = async {
             let configs = Configs::read(&plan, &mesh.state);
-            config_files::write(&plan, &mesh.state)?;
+            settings.commit()?;
+            config_files::renew_or_keep_enrolments(&plan, cluster, &mesh.state)?;
             let changed = configs.changed(&mesh.state);
             if is_upgrade {
                 mesh.supervisor.set_binary(change.binary.clone());
@@ -91,7 +106,7 @@ impl Changer {
             if is_upgrade {
                 sidecars.replace_idle(mesh).await?;
             }
-            mesh.state.record_plan(&plan)
+            anyhow::Ok(record.commit()?)
         };
         let Err(cause) = trial.await else {
             if is_upgrade {
@@ -103,7 +118,7 @@ impl Changer {
             mesh.supervisor.set_binary(handover::OWN_PROGRAM.into());
             restarted.extend(sidecars.replaced(mesh));
         }
-        let written = config_files::write(&earlier, &mesh.state);
+        let written = reversal.commit().map_err(anyhow::Error::from);
         match written.and(components::restart_all(mesh, &restarted).await) {
             Ok(()) => Err(cause),
             Err(error) => Err(anyhow!("{cause:#}; after going back, {error:#}")),

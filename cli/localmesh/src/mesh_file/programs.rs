@@ -86,12 +86,14 @@ impl Programs {
         let mut applied = self.begin_change().await;
         ensure!(file.clusters == applied.file.clusters, "the clusters have changed; run `isthmus down` first");
         ensure!(file.public_dns == applied.file.public_dns, "ingress.dns has changed; run `isthmus down` first");
+        // A full disk refuses the edit before any program has stopped.
+        let config = (file.config != applied.file.config).then(|| file.stage_config(mesh.state)).transpose()?;
         let mut steps = vec![];
         // The edit may remove a server together with its policy, which must hold for as long as that server answers.
         applied.stop_outdated(&file, mesh, &mut steps).await?;
-        if file.config != applied.file.config {
+        if let Some(config) = config {
             steps.push("replacing the configuration".into());
-            file.write_config(mesh.state)?;
+            config.commit()?;
             sleep(CONFIG_DELAY).await;
         }
         applied.file = file;

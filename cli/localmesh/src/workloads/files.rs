@@ -6,11 +6,14 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use isthmus_runtime::disk::{make_dir, write_atomic};
+use isthmus_runtime::disk::{
+    internal::{Options, Transaction},
+    make_dir,
+};
 use serde_json::{Value, json};
 
 use crate::{
-    config_files::{self, process_config, prometheus},
+    config_files::{self, process_config},
     plan::{
         Plan,
         process::{Process, Role},
@@ -21,20 +24,43 @@ use crate::{
 };
 
 /// Lists the workloads for other commands, for the next start, and for Prometheus.
-pub(super) fn record(plan: &Plan, state: &StateDir, workloads: &[AddedWorkload]) -> Result<()> {
-    state.record_added_workloads(workloads)?;
-    super::unbound_services::write(plan, state, workloads)?;
-    let config = prometheus::build(&plan.clone().with_added(workloads));
-    config_files::write_yaml(&state.path().join(prometheus::CONFIG_FILE), &config)
+pub(super) fn stage_list(
+    change: &mut Transaction,
+    plan: &Plan,
+    state: &StateDir,
+    workloads: &[AddedWorkload],
+) -> Result<()> {
+    let file = state.workloads_file();
+    if !workloads.is_empty() || file.exists() {
+        change.write(&file, &state.encode_workloads(workloads)?, Options::PRIVATE)?;
+    }
+    super::unbound_services::stage(change, plan, state, workloads)?;
+    config_files::stage_prometheus(change, &plan.clone().with_added(workloads), state)
 }
 
-/// Writes the configuration and the enrolment of a workload's sidecar, and returns its process.
-pub(super) fn write_sidecar(plan: &Plan, state: &StateDir, workload: &AddedWorkload) -> Result<Process> {
+/// Makes one change of files: all that `stage` adds to it, or nothing.
+pub(super) fn change(stage: impl FnOnce(&mut Transaction) -> Result<()>) -> Result<()> {
+    let mut change = Transaction::default();
+    stage(&mut change)?;
+    Ok(change.commit()?)
+}
+
+pub(super) fn sidecar_of(workload: &AddedWorkload) -> Process {
+    let name = sidecar_name(&workload.name);
+    Process { cluster: workload.spec.cluster.clone(), name, role: Role::Proxy, address: workload.address }
+}
+
+/// Adds the configuration and the enrolment of a workload's sidecar.
+pub(super) fn stage_sidecar(
+    change: &mut Transaction,
+    plan: &Plan,
+    state: &StateDir,
+    workload: &AddedWorkload,
+) -> Result<()> {
     let spec = &workload.spec;
     let plan = plan.clone().with_added(std::slice::from_ref(workload));
     let cluster = plan.find_cluster(spec.cluster.as_str())?;
-    let name = sidecar_name(&workload.name);
-    let process = Process { cluster: cluster.name.clone(), name, role: Role::Proxy, address: workload.address };
+    let process = sidecar_of(workload);
     let mut config = process_config::build(&plan, state, &process);
     let config = config.as_mut().and_then(Value::as_object_mut).context("the sidecar is not in the plan")?;
     config.insert("workload".into(), json!(spec.name));
@@ -44,15 +70,15 @@ pub(super) fn write_sidecar(plan: &Plan, state: &StateDir, workload: &AddedWorkl
         config.insert("service_listeners".into(), false.into());
     }
     config.extend(spec.sidecar.clone());
-    let dir = state.process_dir(&cluster.name, &process.name);
-    // A killed mesh may have left the certificate of another workload with this name.
-    if workload.kind == WorkloadKind::Program {
-        remove(&dir)?;
-    }
-    make_dir(&dir)?;
-    config_files::write_yaml(&state.process_config(&cluster.name, &process.name), config)?;
-    config_files::write_enrolment(&plan, cluster, state, &process)?;
-    Ok(process)
+    make_dir(&state.process_dir(&cluster.name, &process.name))?;
+    config_files::stage_yaml(change, &state.process_config(&cluster.name, &process.name), config)?;
+    config_files::stage_enrolment(change, &plan, cluster, state, &process)
+}
+
+/// Deletes what a sidecar has stored. The directory stays, because a full disk would refuse a new one.
+pub(super) fn clear_state(state: &StateDir, sidecar: &Process) -> Result<()> {
+    let entries = fs::read_dir(state.process_dir(&sidecar.cluster, &sidecar.name));
+    entries.into_iter().flatten().flatten().try_for_each(|entry| remove(&entry.path()))
 }
 
 pub(super) fn remove_sidecar(state: &StateDir, workload: &AddedWorkload) -> Result<()> {
@@ -70,8 +96,8 @@ pub(super) fn remove_sidecar(state: &StateDir, workload: &AddedWorkload) -> Resu
     paths.iter().try_for_each(|path| remove(path))
 }
 
-/// Writes the Service and the ServiceExport of a workload that has ports, except those that the user has written.
-pub(super) fn write_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
+/// Adds the Service and the ServiceExport of a workload that has ports, except those that the user has written.
+pub(super) fn stage_service(change: &mut Transaction, state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
     if spec.ports.is_empty() {
         return Ok(());
     }
@@ -83,7 +109,7 @@ pub(super) fn write_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()>
         text.push_str("---\n");
         text.push_str(&serde_saphyr::to_string(&object)?);
     }
-    Ok(write_atomic(file, text.as_bytes())?)
+    Ok(change.write(&file, text.as_bytes(), Options::KEEP_MODE)?)
 }
 
 pub(super) fn remove_service(state: &StateDir, spec: &WorkloadSpec) -> Result<()> {
@@ -140,7 +166,7 @@ fn service_objects(spec: &WorkloadSpec) -> impl Iterator<Item = Value> {
 }
 
 /// Deletes a file or a directory, if it exists.
-pub(crate) fn remove(path: &Path) -> Result<()> {
+pub(super) fn remove(path: &Path) -> Result<()> {
     let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -162,7 +188,7 @@ mod tests {
         fs::create_dir_all(&folder).unwrap();
         for (metadata, is_written) in [("{name: shop, namespace: other}", true), ("{name: shop}", false)] {
             fs::write(folder.join("shop.yaml"), format!("kind: Service\nmetadata: {metadata}\n")).unwrap();
-            write_service(&state, &spec).unwrap();
+            change(|change| stage_service(change, &state, &spec)).unwrap();
             let text = fs::read_to_string(service_file(&state, &spec)).unwrap();
             assert_eq!(text.contains("kind: Service\n"), is_written, "{text}");
             assert!(text.contains("kind: ServiceExport\n"), "{text}");

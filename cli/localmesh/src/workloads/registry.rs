@@ -14,7 +14,7 @@ use crate::plan::{
 const INDEXES: RangeInclusive<u8> = 91..=240;
 
 /// The added workloads of all clusters.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Registry {
     active: Vec<AddedWorkload>,
     /// Removed workloads keep their names and addresses while their sidecars drain.
@@ -22,7 +22,17 @@ pub(super) struct Registry {
     last_index: u8,
 }
 
+/// The workloads before and after a replacement.
+pub(super) struct Exchange {
+    pub(super) earlier: Vec<AddedWorkload>,
+    pub(super) new: Vec<AddedWorkload>,
+}
+
 impl Registry {
+    pub(super) fn list(&self) -> Vec<AddedWorkload> {
+        self.active.clone()
+    }
+
     pub(super) fn active(&self) -> impl Iterator<Item = &AddedWorkload> {
         self.active.iter()
     }
@@ -54,12 +64,39 @@ impl Registry {
         Ok(workload)
     }
 
-    pub(super) fn begin_removal(&mut self, cluster: &ClusterName, name: &str) -> Result<AddedWorkload> {
+    fn take(&mut self, cluster: &ClusterName, name: &str) -> Result<AddedWorkload> {
         let position = self.active().position(|workload| workload.spec.cluster == *cluster && workload.name == name);
-        let workload =
-            self.active.remove(position.with_context(|| format!("no workload {name} was added to {cluster}"))?);
+        Ok(self.active.remove(position.with_context(|| format!("no workload {name} was added to {cluster}"))?))
+    }
+
+    pub(super) fn begin_removal(&mut self, cluster: &ClusterName, name: &str) -> Result<AddedWorkload> {
+        let workload = self.take(cluster, name)?;
         self.draining.push(workload.clone());
         Ok(workload)
+    }
+
+    /// Begins the removal of stored workloads, and inserts new ones, which may take their names over.
+    pub(super) fn exchange(
+        &mut self,
+        plan: &Plan,
+        cluster: &ClusterName,
+        names: &[String],
+        specs: Vec<WorkloadSpec>,
+    ) -> Result<Exchange> {
+        let earlier = names.iter().map(|name| self.take(cluster, name)).collect::<Result<Vec<_>>>()?;
+        ensure!(
+            earlier.iter().all(|one| one.kind == WorkloadKind::Stored),
+            "the workload of a program cannot be replaced"
+        );
+        let new =
+            specs.into_iter().map(|spec| self.allocate(plan, spec, WorkloadKind::Stored)).collect::<Result<_>>()?;
+        self.draining.extend_from_slice(&earlier);
+        Ok(Exchange { earlier, new })
+    }
+
+    pub(super) fn take_back(&mut self, exchange: &Exchange) {
+        self.active.retain(|workload| !exchange.new.contains(workload));
+        self.active.extend(self.draining.extract_if(.., |workload| exchange.earlier.contains(workload)));
     }
 
     pub(super) fn finish_removal(&mut self, workload: &AddedWorkload) {

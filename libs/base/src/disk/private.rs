@@ -9,13 +9,10 @@ use std::{
 
 use rustix::{fs::Mode, process};
 
-use super::{DiskError, make_dir};
+use super::{DiskError, make_dir, system::STICKY};
 
 /// Permissions of the group and of all others.
 const NOT_OWNER: u32 = 0o077;
-
-/// Only the owner of a file may delete it in a directory with this bit.
-const STICKY: u32 = 0o1000;
 
 /// The deepest directories that the mesh creates.
 const MAX_DEPTH: u8 = 16;

@@ -3,7 +3,7 @@
 
 use std::{
     fs::{File, OpenOptions, TryLockError},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -14,9 +14,12 @@ const MAX_DEPTH: u8 = 2;
 
 /// A temporary file. Dropping it removes it, unless it was renamed.
 pub(super) struct Temporary {
-    pub(super) path: PathBuf,
-    file: File,
+    pub(super) name: TemporaryName,
+    pub(super) file: File,
 }
+
+/// The path of a temporary file, which can outlive the open file.
+pub(super) struct TemporaryName(pub(super) PathBuf);
 
 impl Temporary {
     /// Creates an empty file in the directory of `target`.
@@ -29,22 +32,15 @@ impl Temporary {
             let _ = file.lock();
             // A process that starts may have removed the file before it was locked.
             if system::is_linked(&file, &path)? {
-                return Ok(Self { path, file });
+                return Ok(Self { name: TemporaryName(path), file });
             }
         }
     }
-
-    /// Writes and syncs the content. Returns its size in bytes.
-    pub(super) fn fill(&mut self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
-        write(&mut self.file)?;
-        self.file.sync_all()?;
-        Ok(self.file.metadata()?.len())
-    }
 }
 
-impl Drop for Temporary {
+impl Drop for TemporaryName {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.path);
+        let _ = std::fs::remove_file(&self.0);
     }
 }
 
@@ -88,7 +84,7 @@ mod tests {
         }
         let in_use = Temporary::beside(&dir.path().join("heard.json")).unwrap();
         remove_temporary_files(dir.path());
-        assert!(in_use.path.exists());
+        assert!(in_use.name.0.exists());
         assert!(left.iter().all(|name| !dir.path().join(name).exists()));
         assert!(others.iter().all(|name| dir.path().join(name).exists()));
     }

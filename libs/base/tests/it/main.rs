@@ -3,6 +3,7 @@
 #![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
 mod admin;
+mod file_writes;
 mod floods;
 #[path = "support/frames.rs"]
 mod frames;

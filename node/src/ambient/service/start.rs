@@ -114,6 +114,7 @@ fn first_start(file: &Path) -> Result<u64, Error> {
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-    fs::write(file, now.to_string()).map_err(|source| Error::State { path: file.to_owned(), source })?;
+    let written = isthmus_runtime::disk::write_atomic(file, now.to_string().as_bytes());
+    written.map_err(|error| Error::State { path: file.to_owned(), source: std::io::Error::other(error) })?;
     Ok(now)
 }

@@ -1,0 +1,3 @@
+//! What the commands of Isthmus need beyond the released interface. Other programs must not use it.
+
+pub use crate::workloads::replacement::{ReplaceRequest, check_ports_are_free};

@@ -1,0 +1,9 @@
+//! What the other crates of Isthmus need for their files. It is no interface for other programs.
+
+#[cfg(unix)]
+pub use super::space::lack_of_space;
+pub use super::{
+    replace::{Options, Staged, replace},
+    space::is_out_of_space,
+    transaction::Transaction,
+};
