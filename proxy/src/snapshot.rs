@@ -43,6 +43,7 @@ mod services;
 mod successor;
 mod view;
 mod viewpoint;
+mod virtual_addresses;
 mod wholes;
 mod workloads;
 
@@ -75,6 +76,7 @@ use self::{
     pods::HeadlessPods,
     routed_names::RoutedNames,
     services::Services,
+    virtual_addresses::VirtualAddresses,
     wholes::Wholes,
     workloads::Workloads,
 };
@@ -202,6 +204,7 @@ pub(crate) struct Snapshot {
     wholes: Wholes,
     pub(crate) istio: IstioPeers,
     pod_addresses: PodAddresses,
+    virtual_addresses: VirtualAddresses,
     /// The addresses at which the proxy listens for services and pods.
     pub(crate) frontends: Frontends,
     pub(crate) declared_ports: DeclaredPorts,
@@ -233,6 +236,7 @@ impl Snapshot {
             wholes: Wholes::default(),
             istio: IstioPeers::default(),
             pod_addresses: PodAddresses::default(),
+            virtual_addresses: VirtualAddresses::default(),
             frontends: Frontends::default(),
             declared_ports: DeclaredPorts::default(),
             external_hosts: Arc::default(),

@@ -135,6 +135,28 @@ fn hash_address(name: &ServiceName, attempt: u8) -> Ipv4Addr {
     fold(CIDR.0, fnv1a(text))
 }
 
+/// What the sidecar of a host and `isthmus run` share. It is no interface for other programs.
+#[doc(hidden)]
+pub mod internal {
+    use super::{IpAddr, Ipv4Addr, ServiceName, fnv1a, fold};
+
+    /// The network, with a prefix of eight bits, for the services that have no loopback address on a host. No packet is sent
+    /// there, because the relay of `isthmus run` hands these connections to the sidecar.
+    const HOST_NETWORK: Ipv4Addr = Ipv4Addr::new(244, 0, 0, 0);
+
+    /// Returns the virtual addresses that a service may have on a host, the preferred address first.
+    pub fn host_candidates(service: &ServiceName) -> impl Iterator<Item = Ipv4Addr> + use<> {
+        let host = service.cluster_host();
+        (0..=u8::MAX).map(move |attempt| fold(HOST_NETWORK, fnv1a(host.bytes().chain([attempt]))))
+    }
+
+    /// Returns true for an address that [`host_candidates`] can return.
+    #[must_use]
+    pub fn is_of_service_on_host(address: IpAddr) -> bool {
+        matches!(address, IpAddr::V4(address) if address.octets()[0] == HOST_NETWORK.octets()[0])
+    }
+}
+
 /// Folds a hash to the free bits of a network with a prefix of eight bits.
 fn fold(network: Ipv4Addr, hash: u64) -> Ipv4Addr {
     let [_, _, a, b, c, d, e, f] = hash.to_be_bytes();

@@ -123,7 +123,8 @@ fn addresses(mode: AnswerMode, snapshot: &Snapshot, host: &ExternalHost) -> Vec<
     match mode {
         AnswerMode::SidecarListeners(workload) if !addresses.is_empty() => {
             let index = snapshot.summary(&host.service).and_then(|service| service.address_index);
-            Vec::from_iter(index.and_then(|index| service_address::on_workload(workload, index)).map(IpAddr::V4))
+            let loopback = index.and_then(|index| service_address::on_workload(workload, index));
+            Vec::from_iter(snapshot.virtual_address(&host.service).or(loopback.map(IpAddr::V4)))
         }
         _ => addresses,
     }

@@ -54,6 +54,11 @@ impl Builder {
         Self::with_view(self.view)
     }
 
+    pub(crate) fn without_service_listeners(mut self) -> Self {
+        Arc::make_mut(&mut self.view.snapshot.context).has_service_listeners = false;
+        self
+    }
+
     pub(crate) fn in_namespace(mut self, namespace: &str) -> Self {
         self.view.set_namespace(namespace);
         Self::with_view(self.view)

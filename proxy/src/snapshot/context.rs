@@ -45,6 +45,8 @@ pub(super) struct Context {
     pub(super) labels: Arc<BTreeMap<String, String>>,
     pub(super) workers: usize,
     pub(super) addressing: Addressing,
+    /// False for the sidecar of a host that gets its connections from the relay of `isthmus run`, so that any address will do.
+    pub(super) has_service_listeners: bool,
     pub(super) clusters: Arc<BTreeMap<ClusterName, RemoteCluster>>,
     /// The services that were called lately. All snapshots share it. Building the state of one locks that one alone.
     pub(super) called: Arc<Mutex<BTreeMap<ServiceName, Arc<Mutex<Retained>>>>>,
@@ -63,6 +65,7 @@ impl Context {
             common: Arc::new(common),
             workers,
             addressing: Addressing::default(),
+            has_service_listeners: true,
             clusters: Default::default(),
             called: Default::default(),
         }

@@ -65,14 +65,14 @@ pub(super) fn of_cluster_proxy(context: &Context, listeners: Listeners) -> BTree
     frontends.collect()
 }
 
-/// Returns the address at which the sidecar of a host listens for a service.
-pub(super) fn address_on_host(context: &Context, service: &Summary) -> Option<IpAddr> {
+/// Returns the loopback address that the sidecar of a host has for a service.
+pub(super) fn loopback_address(context: &Context, service: &Summary) -> Option<IpAddr> {
     service_address::on_workload(context.common.address, service.address_index?).map(IpAddr::V4)
 }
 
-/// Returns the frontends of the sidecar of a host for a service and its pods.
+/// Returns the frontends of the sidecar of a host for a service at these addresses, and for its pods.
 pub(super) fn of_host(
-    context: &Context,
+    addresses: impl Iterator<Item = IpAddr>,
     name: &ServiceName,
     service: &Summary,
     pods: Option<&Pods>,
@@ -84,7 +84,7 @@ pub(super) fn of_host(
         frontends.insert((SocketAddr::new(address, port), protocol), frontend);
     };
     let imported = || service.import.iter().flat_map(|import| &import.ports).map(|one| &one.port);
-    if let Some(address) = address_on_host(context, service) {
+    for address in addresses {
         service.ports.iter().for_each(|(_, port)| add(address, PortProtocol::Tcp, *port, None));
         let udp = service.import.iter().flat_map(|import| Import::ports_of(import, PortProtocol::Udp));
         udp.for_each(|one| add(address, PortProtocol::Udp, one.port.port, None));

@@ -66,10 +66,14 @@ struct Proxy(Builder);
 
 impl Proxy {
     fn new(addressing: Addressing) -> Self {
+        Self::adapted(|builder| builder.with_addressing(addressing))
+    }
+
+    fn adapted(adapt: impl FnOnce(Builder) -> Builder) -> Self {
         let mut common = common();
         common.name = "db-9.shop".into();
         common.address = "127.2.11.1".parse().unwrap();
-        let mut proxy = Self(Builder::new(common, 1).with_addressing(addressing));
+        let mut proxy = Self(adapt(Builder::new(common, 1)));
         let group = json!([{ "zone": "", "labels": {}, "identities": [], "usable": 1, "total": 1, "weight": 1 }]);
         let endpoint = json!({ "id": "db-0.shop", "address": "10.0.0.1:15006", "locality": {}, "labels": {}, "weight": 1,
             "identity": "spiffe://here.mesh.test/ns/shop/sa/db", "state": "ready", "targets": { "80": 8080 } });
@@ -254,6 +258,34 @@ fn on_a_host_a_pod_has_listeners_and_gives_its_address_up_to_a_service() {
     assert_eq!(called(&snapshot, first, 80).unwrap(), "shop/web None");
     assert_eq!(called(&snapshot, first, 8080), None);
     assert_eq!(called(&snapshot, pod_ips(&snapshot, "db-0.north")[0], 80).unwrap(), r#"shop/db Some("db-0.north")"#);
+}
+
+#[test]
+fn under_isthmus_run_every_service_has_an_address_and_no_pod_loses_its_address() {
+    let mut proxy = Proxy::adapted(Builder::without_service_listeners);
+    let snapshot = proxy.apply([import(json!({ "headless": true })), pods(vec![pod("db-0.north", "10.0.0.1")])]);
+    let of_pod = pod_ips(&snapshot, "db-0.north");
+    let name = |number: u16| format!("shop/s{number}").parse::<ServiceName>().unwrap();
+    let numbered = |number, index: Option<u16>| service(json!({ "name": name(number), "address_index": index }));
+    let address_of = |snapshot: &Snapshot, number| {
+        let host = snapshot.resolve_service(&name(number), HostScope::ClusterSet).unwrap();
+        let Target::Addresses(addresses) = host.target else { panic!("it is not headless") };
+        let frontend = snapshot.frontends.get(&(SocketAddr::new(addresses[0], 80), PortProtocol::Tcp));
+        assert_eq!(frontend.unwrap().service, name(number));
+        addresses[0]
+    };
+    let snapshot = proxy.apply((17..600).map(|number| numbered(number, (number <= 254).then_some(number))));
+    for number in 17..600 {
+        assert_eq!(address_of(&snapshot, number).is_loopback(), number <= 254);
+    }
+    assert_eq!(pod_ips(&snapshot, "db-0.north"), of_pod);
+    assert_eq!(snapshot.host_at(of_pod[0]).unwrap(), "db-0.north.db.shop.svc.clusterset.local");
+
+    let known = address_of(&snapshot, 300);
+    let snapshot = proxy.apply([numbered(17, None), numbered(300, Some(17))]);
+    assert_eq!(address_of(&snapshot, 300), known, "an index that comes later changes nothing");
+    let restarted = Proxy::adapted(Builder::without_service_listeners).apply([numbered(300, None)]);
+    assert_eq!(address_of(&restarted, 300), known);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use isthmus_mesh::{
 };
 use isthmus_runtime::dns::{Host, PodHost, PodLookup, Port, Target};
 
-use super::{Addressing, Snapshot, Summary, frontends::address_on_host};
+use super::{Addressing, Snapshot, Summary, frontends::loopback_address};
 
 impl Snapshot {
     /// Returns true if the sidecar answers for a service in this scope.
@@ -42,12 +42,12 @@ impl Snapshot {
         let service = self.summary(name).filter(|service| self.has_name(service, scope))?;
         let Some(import) = service.import.as_deref().filter(|_| scope == HostScope::ClusterSet) else {
             let ports = service.ports.iter().map(|(name, number)| Port::tcp(name, *number)).collect();
-            return Some(Host { target: Target::Addresses(self.service_addresses(service, None)), ports });
+            return Some(Host { target: Target::Addresses(self.service_addresses(name, service, None)), ports });
         };
         Some(match self.listed_pods(name, import) {
             Some(pods) => Host { target: Target::Pods(pods), ports: pod_ports(import) },
             None => {
-                let target = Target::Addresses(self.service_addresses(service, Some(import)));
+                let target = Target::Addresses(self.service_addresses(name, service, Some(import)));
                 Host { target, ports: import.ports.iter().map(|one| Port::of_service(&one.port)).collect() }
             }
         })
@@ -73,7 +73,7 @@ impl Snapshot {
     pub(crate) fn resolve_virtual_pod(&self, service: &ServiceName, name: &PodName) -> PodLookup {
         let mut lookup = self.resolve_pod(service, name);
         if let PodLookup::Found(pod, _) = &mut lookup {
-            let address = if self.listens_for_pods() {
+            let address = if self.has_pods_on_loopback() {
                 clusterset_ip::pod_candidates(service, name).next().map(IpAddr::V4)
             } else {
                 self.pod_addresses.of(service, name)
@@ -88,9 +88,19 @@ impl Snapshot {
         self.external(service)?.alias_of.clone()
     }
 
-    fn service_addresses(&self, service: &Summary, import: Option<&Import>) -> Vec<IpAddr> {
+    /// Returns the address that the sidecar of a host gives out for a service that had no loopback address.
+    pub(crate) fn virtual_address(&self, name: &ServiceName) -> Option<IpAddr> {
+        self.virtual_addresses.of(name)
+    }
+
+    /// Returns the address that the sidecar of a host gives out for a service.
+    pub(crate) fn address_on_host(&self, name: &ServiceName) -> Option<IpAddr> {
+        self.virtual_address(name).or_else(|| loopback_address(&self.context, self.summary(name)?))
+    }
+
+    fn service_addresses(&self, name: &ServiceName, service: &Summary, import: Option<&Import>) -> Vec<IpAddr> {
         if self.context.addressing == Addressing::Listeners {
-            return Vec::from_iter(address_on_host(&self.context, service));
+            return Vec::from_iter(self.address_on_host(name));
         }
         match import {
             // Datagrams are not captured, so they need the address of the cluster proxy. Connections to that address are.

@@ -19,9 +19,9 @@ const FIRST_POD_INDEX: u16 = 128;
 /// Where the addresses come from.
 #[derive(Clone, Copy)]
 pub(super) enum Range {
-    /// The virtual addresses that traffic capture redirects. They are the same for every workload.
+    /// The virtual addresses that traffic capture or the relay of `isthmus run` redirects. They are the same for every workload.
     Virtual,
-    /// The loopback addresses of the workload of a host that has this address.
+    /// The loopback addresses of the workload of a host that has this address, for a sidecar that listens on them.
     OfWorkload(IpAddr),
     /// The proxy gives out none.
     Empty,

@@ -11,7 +11,7 @@ use isthmus_mesh::{
     name::{HostScope, ServiceName},
 };
 
-use super::{Snapshot, frontends::address_on_host};
+use super::{Addressing, Snapshot};
 
 impl Snapshot {
     /// Returns the host name of an address, for a reverse lookup.
@@ -25,14 +25,19 @@ impl Snapshot {
             return (scope == HostScope::ClusterSet).then(|| name.clusterset_host());
         }
         let mut services = self.summaries().filter(|(_, service)| service.external.is_none());
-        let (name, service) = services.find(|(_, service)| address_on_host(&self.context, service) == Some(address))?;
+        let (name, service) = services.find(|(name, _)| self.address_on_host(name) == Some(address))?;
         Some(if service.clusterset { name.clusterset_host() } else { name.cluster_host() })
+    }
+
+    /// Returns true if pods have loopback addresses besides their virtual addresses.
+    pub(super) fn has_pods_on_loopback(&self) -> bool {
+        self.context.addressing == Addressing::Listeners && self.context.has_service_listeners
     }
 
     /// Returns the pod at an address, among the imports whose pods have been fetched.
     pub(crate) fn pod_with_address(&self, address: IpAddr) -> Option<&(ServiceName, PodName)> {
         let address = clusterset_ip::to_ipv4(address);
-        if self.listens_for_pods() && clusterset_ip::is_of_pod(address) {
+        if self.has_pods_on_loopback() && clusterset_ip::is_of_pod(address) {
             return self.pod_addresses.preferring(address);
         }
         self.pod_addresses.owner(address)

@@ -71,7 +71,9 @@ impl View {
         view.set_labels(labels.for_enforcement());
         view.set_namespace(&config.namespace);
         view.viewpoint.has_automatic_addresses = config.automatic_addresses != Some(false);
-        Arc::make_mut(&mut view.snapshot.context).addressing = Addressing::of(config);
+        let context = Arc::make_mut(&mut view.snapshot.context);
+        context.addressing = Addressing::of(config);
+        context.has_service_listeners = config.service_listeners != Some(false);
         view.own_addresses = vec![config.common.address, config.application];
         let config = config.clone();
         view.is_own = Box::new(move |endpoint| config.is_this_workload(endpoint));
@@ -280,16 +282,29 @@ impl View {
     fn follow_addresses(&mut self, name: &ServiceName) {
         let entry = self.snapshot.entry(name).cloned();
         let entry = entry.as_deref();
-        let Snapshot { context, pod_addresses, frontends: all, .. } = &mut self.snapshot;
+        let Snapshot { context, pod_addresses, virtual_addresses, frontends: all, .. } = &mut self.snapshot;
         let is_on_host = context.addressing == Addressing::Listeners;
         let on_host = entry.filter(|entry| entry.exists() && is_on_host);
-        let own_address = on_host.and_then(|entry| frontends::address_on_host(context, &entry.summary));
-        let displaced = own_address.and_then(|address| pod_addresses.reserve(address));
+        let loopback = on_host.and_then(|entry| frontends::loopback_address(context, &entry.summary));
+        let displaced = loopback.and_then(|address| pod_addresses.reserve(address));
+        // A service that gets a loopback address later keeps its virtual address, because the application may still have it.
+        if on_host.is_none() {
+            virtual_addresses.release(name);
+        } else if loopback.is_none() && !context.has_service_listeners {
+            virtual_addresses.assign(name);
+        }
         let pods = entry.and_then(|entry| entry.inputs.pods());
-        let range = if is_on_host { Range::OfWorkload(context.common.address) } else { Range::Empty };
+        let range = match is_on_host {
+            true if context.has_service_listeners => Range::OfWorkload(context.common.address),
+            true => Range::Virtual,
+            false => Range::Empty,
+        };
         pod_addresses.update(name, pods.as_ref(), range);
         let new = match (on_host, entry.and_then(|entry| entry.inputs.listeners())) {
-            (Some(entry), _) => frontends::of_host(context, name, &entry.summary, pods.as_ref(), pod_addresses),
+            (Some(entry), _) => {
+                let addresses = loopback.into_iter().chain(virtual_addresses.of(name));
+                frontends::of_host(addresses, name, &entry.summary, pods.as_ref(), pod_addresses)
+            }
             (None, Some(listeners)) => frontends::of_cluster_proxy(context, listeners),
             (None, None) => BTreeMap::new(),
         };

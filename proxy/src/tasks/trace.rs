@@ -17,7 +17,6 @@ use isthmus_mesh::{
     model::port_protocol,
     name::HostScope,
     request::priority::{Priority, PriorityList},
-    service_address,
 };
 use isthmus_runtime::feed::TraceCall;
 use serde::Deserialize;
@@ -160,11 +159,9 @@ async fn trace(worker: &Rc<Worker>, TraceRequest { host, port, path }: &TraceReq
 
 /// Returns the address by which the application reaches a service.
 fn service_address(worker: &Worker, state: &ServiceState) -> String {
-    let config = &worker.shared.config;
-    let loopback_address = |index| service_address::on_workload(config.common.address, index);
-    let address = match config.capture {
-        Some(_) => state.service.clusterset_ip,
-        None => state.service.address_index.and_then(loopback_address),
+    let address = match worker.shared.config.capture {
+        Some(_) => state.service.clusterset_ip.map(Into::into),
+        None => worker.shared.snapshot.load().address_on_host(&state.service.name),
     };
     address.map_or_else(|| "no address of its own".into(), |address| address.to_string())
 }

@@ -36,7 +36,9 @@ impl Sidecar {
     pub(super) fn serves(self, address: IpAddr) -> bool {
         let IpAddr::V4(address) = address else { return false };
         let [.., index] = address.octets();
-        service_address::on_workload(self.0, index.into()) == Some(address) || clusterset_ip::is_of_pod(address.into())
+        service_address::on_workload(self.0, index.into()) == Some(address)
+            || clusterset_ip::is_of_pod(address.into())
+            || clusterset_ip::internal::is_of_service_on_host(address.into())
     }
 
     /// Opens a connection to `host:port`.

@@ -13,10 +13,7 @@ use super::{
     FailoverByService, Finding, LocalCluster,
     context::Context,
     finding::{Kind, NO_ADDRESS},
-    inputs::{
-        local_objects::LocalObjects,
-        workloads::{Workloads, is_of_local_mesh},
-    },
+    inputs::{local_objects::LocalObjects, workloads::Workloads},
     misplaced,
     service::{
         compiled_service::{CompiledService, Services},
@@ -73,17 +70,10 @@ fn lost_hosts(services: &[&CompiledService]) -> Vec<Finding> {
     lost().map(finding).collect()
 }
 
-/// Reports the first services for which the sidecars of a local mesh have no address left. Elsewhere they need none.
-pub(super) fn missing_addresses(
-    local_cluster: &LocalCluster,
-    workloads: &Workloads,
-    services: &Services,
-    index: &ServiceIndex,
-) -> Vec<Finding> {
+/// Reports the first services for which the sidecars of the demo have no address left. Other sidecars have enough.
+pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, index: &ServiceIndex) -> Vec<Finding> {
     let count = service_address::INDEXES.count();
-    // A program that serves nothing is no workload. So a cluster that only calls shows its kind by its gateways.
-    let has_local_gateways = local_cluster.gateways.iter().any(|gateway| is_of_local_mesh(gateway.ip()));
-    if !has_local_gateways && !workloads.need_service_addresses() {
+    if !workloads.need_service_addresses() {
         return vec![];
     }
     let finding = |name: &ServiceName, service: &CompiledService| {
@@ -91,7 +81,7 @@ pub(super) fn missing_addresses(
         let (file, position) =
             defined.map_or((format!("ServiceImport/{name}"), None), |draft| draft.defined_at.clone());
         let reason = format!(
-            "{name} {NO_ADDRESS}: other services have all {count}. Remove services; the \
+            "{name} {NO_ADDRESS} for the workloads of the demo: other services have all {count}. Remove services; the \
              address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
         );
         Finding {

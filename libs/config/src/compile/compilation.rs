@@ -245,7 +245,7 @@ impl Compilation {
             self.policy_findings = check::policies(context, objects, services, &compiled.failover);
         }
         findings.extend(check::findings(context, inputs.local_cluster, objects, services, index));
-        findings.extend(check::missing_addresses(inputs.local_cluster, &self.workloads, services, index));
+        findings.extend(check::missing_addresses(&self.workloads, services, index));
         findings.extend(self.policy_findings.iter().chain(self.shared_objects.findings()).cloned());
         let references = self.shared_objects.script_references();
         findings.extend(script_references::check(&references, services, &self.workloads, &compiled.resources));

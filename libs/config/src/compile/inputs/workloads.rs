@@ -92,13 +92,12 @@ impl Workloads {
     }
 }
 
+/// Returns true for a workload of a local mesh whose sidecar needs a loopback address for each service.
 fn has_service_addresses(workload: &Workload) -> bool {
-    is_of_local_mesh(workload.address.ip())
-}
-
-/// Returns true if an address is in a range of local meshes.
-pub(crate) fn is_of_local_mesh(address: IpAddr) -> bool {
-    service_address::on_workload(address, *service_address::INDEXES.start()).is_some()
+    /// From this third octet on, a local mesh has its ingress and the workloads of users, which listen for no service.
+    const END_OF_DEMO: u8 = 80;
+    let first = service_address::on_workload(workload.address.ip(), *service_address::INDEXES.start());
+    first.is_some_and(|address| address.octets()[2] < END_OF_DEMO)
 }
 
 fn label_hash(label: &str, value: &str) -> u64 {

@@ -29,20 +29,20 @@ fn a_service_keeps_its_address_when_others_are_added() {
 }
 
 #[test]
-fn a_local_cluster_without_workloads_reports_the_services_that_have_no_address() {
+fn services_without_a_loopback_address_are_reported_only_if_a_sidecar_listens_for_them() {
     let service = |number| {
         format!(
             "{{apiVersion: v1, kind: Service, metadata: {{name: s{number}}}, spec: {{ports: [{{port: 80}}]}}}}\n---\n"
         )
     };
-    let mut west = Cluster::new("west", &[&(0..241).map(service).collect::<String>()], &[]);
-    for (gateway, expected) in [("127.2.3.1:15444", 2), ("10.96.0.7:15444", 0)] {
-        west.local_cluster.gateways = vec![gateway.parse().unwrap()];
+    let mut west = Cluster::new("west", &[&(0..241).map(service).collect::<String>()], &["a"]);
+    for (address, expected) in [("127.2.11.1:15006", 2), ("127.2.101.1:15006", 0), ("10.96.0.7:15006", 0)] {
+        west.workloads[0].address = address.parse().unwrap();
         let findings = west.compile().findings;
         assert_eq!(
             findings.iter().filter(|finding| finding.reason.contains(NO_ADDRESS)).count(),
             expected,
-            "{gateway}"
+            "{address}"
         );
     }
 }
