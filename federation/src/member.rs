@@ -18,6 +18,7 @@ mod local_ejection;
 mod own_statements;
 mod progress;
 mod propose;
+mod pruning;
 mod quorum;
 mod raft_membership;
 mod relocate;

@@ -35,6 +35,8 @@ fn add_status(gauges: &mut Gauges, member: &Member) {
     gauges.set(&catalog::LEADER, &[], status.leader == member.cluster());
     gauges.set(&catalog::TERM, &[], status.term as f64);
     gauges.set(&catalog::APPLIED_INDEX, &[], status.applied as f64);
+    let unused_tokens = member.with_state(|state| state.unused_tokens().count());
+    gauges.set(&catalog::UNUSED_TOKENS, &[], unused_tokens.unwrap_or(0) as f64);
     for (role, clusters) in [("voter", &status.voters), ("learner", &status.learners)] {
         gauges.set(&catalog::MEMBERS, &[role], clusters.len() as f64);
         for cluster in clusters.iter().filter(|cluster| *cluster != member.cluster()) {

@@ -9,9 +9,12 @@ mod apply;
 mod command;
 mod describe;
 mod generation;
+pub(crate) mod history;
 mod key_change;
 mod membership;
 mod plan;
+mod pruning;
+mod pruning_entry;
 mod rotation;
 mod shared;
 mod shared_tokens;
@@ -30,6 +33,7 @@ use isthmus_types::statement::{
 use isthmus_wire::federation::{MemberRecord, SignedStatement};
 use serde::Deserialize;
 
+use self::pruning_entry::Pruning;
 pub(crate) use self::shared_tokens::SharedToken;
 pub use self::{
     command::{Blob, Command, CommandResponse},
@@ -44,6 +48,12 @@ pub(crate) use self::{
     shared::{Hash, Verified},
     statements::{ClusterStatements, Update, is_summary_key},
 };
+
+/// What tests of this crate need. It is no interface for other programs.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::state::pruning_entry::Pruning;
+}
 
 /// A join token as the log stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,7 +150,7 @@ impl State {
         self.operators_generation + 1
     }
 
-    /// Returns every command that changed the membership, in order.
+    /// Returns every command that changed the membership, in order. One entry may stand for a run of expired tokens.
     #[must_use]
     pub fn membership_history(&self) -> &[Command] {
         &self.membership_history
@@ -199,12 +209,16 @@ impl State {
             let statements = self.statements.get(&member.cluster).map_or(0, ClusterStatements::digest);
             [member.raft_id, key, member.ejected.into(), member.operator.into(), statements]
         };
-        let numbers = self.members().flat_map(of_member).chain([self.membership_history.len() as u64]);
+        let numbers = self.members().flat_map(of_member).chain([history::length(&self.membership_history) as u64]);
         Hash::of(numbers.map(u64::to_be_bytes)).fingerprint()
     }
 
     /// Applies a command. Returns its result and what it changed.
     pub fn apply(&mut self, command: Command) -> (CommandResponse, Vec<Change>) {
+        if let Some((signed, pruning)) = command.pruning() {
+            let pruned = self.prune(command, &signed, pruning);
+            return (pruned.map_or_else(CommandResponse::Refused, |()| CommandResponse::Applied), vec![]);
+        }
         let applied = match &command {
             Command::Bootstrap { mesh, record } => self.bootstrap(mesh, record),
             Command::Join { token, record } => self.join(token, record),

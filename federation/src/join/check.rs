@@ -181,6 +181,13 @@ fn check_cluster(state: &State, local_cluster: &str, mesh: &str, request: &JoinR
         );
         return Err(Refusal::new(error, "upgrade that cluster to 0.5.0 first, then join again with the same token"));
     }
+    if !request.knows_pruning && state.is_pruned() {
+        let error = format!(
+            "this mesh has removed expired tokens from its history, which the release of {} cannot verify",
+            request.cluster
+        );
+        return Err(Refusal::new(error, "upgrade that cluster to 0.6.0 first, then join again with the same token"));
+    }
     match state.members().find(|member| shares_ca_key(member, request)) {
         None => Ok(()),
         Some(member) => {

@@ -12,6 +12,9 @@ use crate::{
     token::{self, Token},
 };
 
+/// Every member keeps the tokens of all clusters, and sends them to each new member. So many are about 4 MB.
+const MAX_UNUSED_TOKENS: usize = 10_000;
+
 /// Issues a join token for a cluster, and returns it as text.
 ///
 /// # Errors
@@ -37,6 +40,14 @@ pub(crate) async fn issue_token_for(
     if clusters == issuer {
         let error = format!("{issuer} is the cluster that issues the token");
         return Err(Refusal::new(error, "name the cluster that is to join"));
+    }
+    if member.with_state(|state| state.unused_tokens().filter(|token| token.issuer == issuer).count())?
+        >= MAX_UNUSED_TOKENS
+    {
+        let error = format!("{issuer} has issued {MAX_UNUSED_TOKENS} tokens that no cluster has used");
+        let remedy = "create the token in another cluster; tokens are removed a day after their expiry, once all \
+                      clusters run release 0.6.0 or later";
+        return Err(Refusal::new(error, remedy));
     }
     let id = token::random_id()?;
     let expires = unix_now().saturating_add(ttl.as_secs());

@@ -242,6 +242,7 @@ fn join_request(member: &Member, token: &Token, key: &FederationKey) -> JoinRequ
         knows_generations: true,
         knows_takeovers: true,
         knows_key_changes: true,
+        knows_pruning: true,
     };
     key.sign_join_request(&mut request);
     request

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{Member, MemberIdentity, intervals::POLL_INTERVAL};
 use crate::{
     membership::Ahead,
-    state::{Command, State},
+    state::{Command, State, history},
 };
 
 const FILE: &str = "ahead.json";
@@ -28,7 +28,7 @@ impl Member {
     /// Returns the number of committed changes of the membership that this member knows.
     pub(super) fn committed_changes(&self) -> u64 {
         let membership = self.store.membership();
-        self.with_state(|log| membership.committed_history(log).len() as u64).unwrap_or(0)
+        self.with_state(|log| history::length(membership.committed_history(log)) as u64).unwrap_or(0)
     }
 
     /// Returns true once the log has brought all changes that this member learned when it joined.

@@ -9,7 +9,10 @@ use isthmus_base::{
 use isthmus_wire::federation::{ChangeDetails, MemberDetails, MemberProblem, MemberRecord, PeerDetails};
 
 use super::{Member, intervals::STATUS_INTERVAL};
-use crate::{dialer::carrier_name, state::Command};
+use crate::{
+    dialer::carrier_name,
+    state::{Command, history},
+};
 
 const MAX_TOKENS: usize = 200;
 const MAX_CHANGES: usize = 50;
@@ -40,13 +43,13 @@ pub(super) async fn refresh_details(member: Arc<Member>) {
     let mut times: ChangeTimes = stored.ok().flatten().unwrap_or_default();
     // The changes before this member's own join, and those of earlier runs, did not happen now.
     let before_join =
-        member.raft.get().map_or(0, |(_, _, identity)| identity.membership_history.len().saturating_sub(1));
+        member.raft.get().map_or(0, |(_, _, identity)| history::length(&identity.membership_history).saturating_sub(1));
     let mut known = member.history_length().max(before_join);
     while member.drain.unless_draining(tokio::time::sleep(STATUS_INTERVAL)).await.is_some() {
         let length = member.history_length();
         let now_ms = unix_ms();
         if length > known {
-            for position in known..length {
+            for position in known.max(length.saturating_sub(MAX_CHANGES))..length {
                 times.entry(position).or_insert(now_ms);
             }
             times = times.split_off(&length.saturating_sub(MAX_CHANGES));
@@ -77,7 +80,7 @@ fn changes(history: &[Command], times: &ChangeTimes) -> Vec<ChangeDetails> {
         let at_ms = times.get(&position).copied().unwrap_or_default();
         Some(ChangeDetails { position: position as u64, at_ms, ..command.describe()? })
     };
-    history.iter().enumerate().skip(history.len().saturating_sub(MAX_CHANGES)).filter_map(describe).collect()
+    history::positioned(history).skip(history.len().saturating_sub(MAX_CHANGES)).filter_map(describe).collect()
 }
 
 impl Member {
@@ -92,8 +95,8 @@ impl Member {
         problems
     }
 
-    fn history_length(&self) -> usize {
-        self.with_state(|state| state.membership_history().len()).unwrap_or_default()
+    pub(super) fn history_length(&self) -> usize {
+        self.with_state(|state| history::length(state.membership_history())).unwrap_or_default()
     }
 
     /// Returns the index of the last log entry that the member of a cluster is known to have applied.

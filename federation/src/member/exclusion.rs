@@ -14,7 +14,7 @@ use tonic::Status;
 use super::{
     Member,
     intervals::POLL_INTERVAL,
-    progress::{FIRST_COMMANDS, KEY_CHANGES},
+    progress::{FIRST_COMMANDS, KEY_CHANGES, PRUNING},
 };
 use crate::{
     blocking,
@@ -78,7 +78,7 @@ impl Member {
             mesh: self.mesh(),
             cluster: self.cluster().to_owned(),
             raft_id: self.raft.get().map_or(0, |(_, _, identity)| identity.raft_id),
-            applies: vec![FIRST_COMMANDS, KEY_CHANGES],
+            applies: vec![FIRST_COMMANDS, KEY_CHANGES, PRUNING],
             log: self.log_state(),
             remembered: self.log_check.get().and_then(|check| check.remembered(cluster)),
             generation: self.generation().id,

@@ -6,9 +6,10 @@ use isthmus_wire::federation::{Done, MemberProgress, session_frame::Body};
 
 use super::Member;
 
-/// The sets of commands in a hello: those of the first release, and the changes of federation keys.
+/// The sets of commands in a hello: those of the first release, the changes of federation keys, and pruning.
 pub(super) const FIRST_COMMANDS: u32 = 1;
 pub(super) const KEY_CHANGES: u32 = 2;
+pub(super) const PRUNING: u32 = 3;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Member {
@@ -16,9 +17,11 @@ impl Member {
     pub(super) fn progress_of_peers(&self) -> Vec<MemberProgress> {
         let peers = self.sessions.live_clusters().into_iter().filter(|cluster| self.replicates_with(cluster));
         let progress = |cluster: String| {
+            let hello = self.admitted_hello(&cluster)?;
             Some(MemberProgress {
                 applied: self.applied_by(&cluster).unwrap_or(0),
-                knows_key_changes: self.admitted_hello(&cluster)?.applies.contains(&KEY_CHANGES),
+                knows_key_changes: hello.applies.contains(&KEY_CHANGES),
+                knows_pruning: hello.applies.contains(&PRUNING),
                 cluster,
             })
         };

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_types::statement::Content;
+use isthmus_types::statement::{ClusterInfo, Content};
 use isthmus_wire::federation::{
     MemberProgress, MemberRecord, RotateKeyRequest, RotateKeyResponse, rotate_key_response::Phase,
 };
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The releases whose control plane takes a new key for a new installation, and drops the services of its cluster.
-const EARLIER_RELEASES: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];
+pub(super) const EARLIER_RELEASES: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];
 
 /// A `key_version` of the local cluster, and an index at which the log has it.
 #[derive(Clone, Copy)]
@@ -99,9 +99,20 @@ impl Member {
         if self.status().quorum { Ok(()) } else { Err(self.write_failure()) }
     }
 
+    fn card_of(&self, cluster: &str) -> Option<ClusterInfo> {
+        match Content::decode(&self.store.statement(cluster, CLUSTER_INFO_KEY)?.content) {
+            Ok(Content::ClusterInfo(info)) => Some(info),
+            _ => None,
+        }
+    }
+
+    /// Returns the release that the control plane of a cluster has published.
+    pub(super) fn release_of(&self, cluster: &str) -> Option<String> {
+        self.card_of(cluster)?.release().map(str::to_owned)
+    }
+
     fn has_earlier_control(&self, cluster: &str) -> bool {
-        let card = self.store.statement(cluster, CLUSTER_INFO_KEY).map(|card| Content::decode(&card.content));
-        let Some(Ok(Content::ClusterInfo(info))) = card else { return false };
+        let Some(info) = self.card_of(cluster) else { return false };
         info.release().is_none_or(|release| EARLIER_RELEASES.iter().any(|earlier| release.starts_with(earlier)))
     }
 

@@ -115,7 +115,7 @@ impl Member {
         stored: Option<MemberIdentity>,
     ) -> Result<(), Error> {
         let Succession { identity, state, is_founder } = succession;
-        let history_length = identity.membership_history.len();
+        let history_length = crate::state::history::length(&identity.membership_history);
         // The identity is stored after the log is reset. From then on, the log may have votes and entries.
         if stored.is_some_and(|stored| stored.membership_history == identity.membership_history) {
             self.resume_as(identity).await?;
@@ -135,7 +135,7 @@ impl Member {
 
     /// Writes the statements to the new log that it lacks, and then deletes the succession.
     async fn carry_over(&self, carried: State, history_length: usize) {
-        while self.with_state(|state| state.membership_history().len() < history_length).unwrap_or(true) {
+        while self.history_length() < history_length {
             sleep(POLL_INTERVAL).await;
         }
         let missing = self.with_state(|state| {

@@ -92,8 +92,8 @@ fn is_too_far_ahead(command: &Command, committed: &State) -> bool {
 
 fn is_vouched_for(command: &Command, state: &State, witness: Option<&str>) -> bool {
     match command {
-        // The state accepts ejections and lists of operators only from operators.
-        Command::ChangeMembership { .. } => true,
+        // The state accepts ejections and lists of operators only from operators. A pruning can wait for the log.
+        Command::ChangeMembership { .. } => command.pruning().is_none(),
         Command::Join { record, .. } => MemberRecord::decode(record.0.as_slice()).is_ok_and(|record| {
             let is_by_operator = state.member(&record.issuer).is_some_and(|issuer| issuer.operator);
             let is_witnessed = witness.is_some_and(|witness| witness != record.issuer && witness != record.cluster);

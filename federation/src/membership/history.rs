@@ -3,7 +3,7 @@
 use isthmus_wire::federation::MemberRecord;
 
 use super::{Ahead, Effect, Membership};
-use crate::state::{Command, MembershipChange, State};
+use crate::state::{Command, MembershipChange, State, history};
 
 /// The result of [`Membership::merge`].
 pub(crate) struct Merged {
@@ -31,12 +31,12 @@ impl Membership {
 
     /// Returns true once the log has brought all changes with which this member has started.
     pub(crate) fn has_caught_up(&self, log: &State) -> bool {
-        log.membership_history().len() >= self.history_at_start.len()
+        history::length(log.membership_history()) >= history::length(&self.history_at_start)
     }
 
     /// Returns the changes for a peer that knows the first `known` committed changes.
     pub(crate) fn changes_after<'a>(&'a self, log: &'a State, known: usize) -> impl Iterator<Item = &'a Command> {
-        let committed = self.committed_history(log).iter().skip(known);
+        let committed = history::after(self.committed_history(log), known);
         committed.chain(self.changes_ahead.commands()).take(Ahead::MAX_OFFERED)
     }
 

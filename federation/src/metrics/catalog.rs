@@ -11,6 +11,8 @@ metric_catalog! {
     TERM: GaugeVec = "isthmus_federation_term";
     /// The last applied entry of the log.
     APPLIED_INDEX: GaugeVec = "isthmus_federation_applied_index";
+    /// Join tokens that no cluster has used, including expired tokens that are not removed yet.
+    UNUSED_TOKENS: GaugeVec = "isthmus_federation_unused_tokens";
     /// Members that are a `voter` or `learner`.
     MEMBERS: GaugeVec = "isthmus_federation_members" { raft_role };
     /// 1 while that member is connected.

@@ -27,19 +27,19 @@ use super::{
 use crate::{
     blocking,
     error::Error,
-    state::{Change, Command, CommandResponse, State},
+    state::{Change, Command, CommandResponse, State, history},
 };
 
 /// The format of the snapshot.
 const FORMAT_VERSION: u32 = 2;
-/// The bytes of statements in the log below which no snapshot is taken for their sake.
+/// The bytes of commands in the log below which no snapshot is taken for their sake.
 const MIN_LOG_BYTES: usize = 128 << 10;
 
 /// What decides when the next snapshot is due, in bytes.
 #[derive(Debug, Default)]
 struct Sizes {
     last_snapshot: usize,
-    /// The statements that were applied after the last snapshot.
+    /// The statements and changes of the membership that were applied after the last snapshot.
     log: usize,
 }
 
@@ -230,12 +230,16 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            if let EntryPayload::Normal(Command::Statements { statements }) = &entry.payload {
-                self.sizes.lock().log += statements.iter().map(|statement| statement.0.len()).sum::<usize>();
-            }
+            self.sizes.lock().log += match &entry.payload {
+                EntryPayload::Normal(Command::Statements { statements }) => {
+                    statements.iter().map(|statement| statement.0.len()).sum()
+                }
+                EntryPayload::Normal(Command::ChangeMembership { change }) => change.0.len(),
+                _ => 0,
+            };
             let mut applied = self.applied.write();
             applied.last = Some(entry.log_id);
-            let known_changes = applied.state.membership_history().len();
+            let known_changes = history::length(applied.state.membership_history());
             let (response, changes) = match entry.payload {
                 EntryPayload::Blank => (CommandResponse::Applied, vec![]),
                 EntryPayload::Normal(command) => applied.state.apply(command),
@@ -245,8 +249,8 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
                 }
             };
             // Most commands are statements, which do not change the membership history.
-            if applied.state.membership_history().len() > known_changes {
-                applied.state.check_common_history(&self.known_history).map_err(foreign_history)?;
+            if history::length(applied.state.membership_history()) > known_changes {
+                applied.state.check_common_history_from(&self.known_history, known_changes).map_err(foreign_history)?;
             }
             drop(applied);
             changes.into_iter().for_each(|change| self.notify(StateEvent::Changed(change)));

@@ -163,7 +163,7 @@ impl State {
         member.ok_or_else(|| format!("{cluster} is not a member of this mesh, or was ejected"))
     }
 
-    fn check_operator(&self, author: &str) -> Result<(), String> {
+    pub(super) fn check_operator(&self, author: &str) -> Result<(), String> {
         match self.active_member(author) {
             Ok(record) if record.operator => Ok(()),
             _ => Err(format!(

@@ -15,6 +15,9 @@ impl Command {
         if let Some((signed, change)) = self.key_change() {
             return Some(describe_key_change(&change, &signed.cluster));
         }
+        if let Some((signed, _)) = self.pruning() {
+            return Some(details("token", &signed.cluster, &signed.cluster, "Expired join tokens were removed".into()));
+        }
         match self {
             Self::Bootstrap { mesh, record } => {
                 let MemberRecord { cluster, .. } = MemberRecord::decode(record.0.as_slice()).ok()?;

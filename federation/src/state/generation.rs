@@ -8,7 +8,7 @@ use isthmus_wire::{federation::MemberRecord, signing::FederationKey};
 use prost::Message;
 
 use super::{
-    Blob, Change, Command, CommandResponse, MembershipChange, State,
+    Blob, Change, Command, CommandResponse, MembershipChange, State, history,
     plan::{Agreement, digest},
 };
 
@@ -39,8 +39,8 @@ impl Generation {
     }
 }
 
-/// Returns the last generation after the first one, and the length of the history before it.
-fn find_last(history: &[Command]) -> Option<(usize, Generation)> {
+/// Returns the last generation after the first one, and the number of entries before it.
+pub(super) fn find_last(history: &[Command]) -> Option<(usize, Generation)> {
     history.iter().enumerate().rev().find_map(|(at, command)| {
         if let Some((_, agreements)) = command.takeover() {
             let first_raft_id = agreements.iter().filter_map(Agreement::record).map(|record| record.raft_id).min()?;
@@ -85,14 +85,16 @@ impl State {
     #[must_use]
     pub fn missing_ejections(&self, history: &[Command]) -> Vec<(String, Blob)> {
         let Some((at, _)) = find_last(&self.membership_history) else { return vec![] };
-        let restored = self.membership_history.get(..at).filter(|restored| history.starts_with(restored));
+        let restored = self.membership_history.get(..at);
+        let length = restored.map_or(0, history::length);
+        let restored = restored.filter(|restored| history::common_length(restored, history) == length);
         let Some(Ok(mut other)) = restored.map(Self::from_history) else { return vec![] };
         // A retired key or the key of a lost operator may be in other hands, and must not eject anybody afterwards.
         for member in other.members.values_mut() {
             member.ejected |= self.is_ejected(&Blob(member.federation_key.clone()));
             member.operator &= !self.is_retired(&member.federation_key);
         }
-        let changes = history.iter().skip(at).flat_map(|command| other.apply(command.clone()).1);
+        let changes = history::after(history, length).flat_map(|command| other.apply(command.clone()).1);
         let mut ejected: Vec<_> = changes
             .filter_map(|change| match change {
                 Change::Member(record) if record.ejected => {

@@ -9,7 +9,7 @@ use serde::{
     ser::{Error as _, SerializeSeq, SerializeStruct},
 };
 
-use super::{Blob, Change, Command, State, statements};
+use super::{Blob, Change, Command, State, history, statements};
 
 /// The messages that produce a state.
 #[derive(Deserialize)]
@@ -78,9 +78,9 @@ impl State {
     /// # Errors
     /// Names what is missing or older.
     pub fn check_follows(&self, earlier: &Self) -> Result<(), String> {
-        if self.membership_history.len() < earlier.membership_history.len() {
-            let count = self.membership_history.len();
-            let known = earlier.membership_history.len();
+        let count = history::length(&self.membership_history);
+        let known = history::length(&earlier.membership_history);
+        if count < known {
             return Err(format!("it has {count} membership changes, but {known} are already known"));
         }
         self.check_common_history(&earlier.membership_history)?;
@@ -103,8 +103,15 @@ impl State {
     /// # Errors
     /// Names the first difference.
     pub fn check_common_history(&self, history: &[Command]) -> Result<(), String> {
-        match self.membership_history.iter().zip(history).position(|(entry, other_entry)| entry != other_entry) {
-            Some(at) => Err(format!("membership change {} is not the one that this member knows", at + 1)),
+        self.check_common_history_from(history, 0)
+    }
+
+    /// As [`Self::check_common_history`], for the changes from a position on.
+    pub(crate) fn check_common_history_from(&self, known: &[Command], position: usize) -> Result<(), String> {
+        match history::first_difference(&self.membership_history, known, position) {
+            Some(at) => {
+                Err(format!("membership change {} is not the one that this member knows", at.saturating_add(1)))
+            }
             None => Ok(()),
         }
     }

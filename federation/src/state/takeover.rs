@@ -15,6 +15,7 @@ use prost::Message;
 use super::{
     Blob, Command, CommandResponse, Generation, MembershipChange, State,
     generation::SKIPPED_RAFT_IDS,
+    history,
     plan::{Agreement, Plan, digest},
 };
 
@@ -121,7 +122,7 @@ impl State {
     /// # Errors
     /// Names the founder of that takeover.
     pub fn check_takeovers(&self, known: &[Command]) -> Result<(), String> {
-        match self.membership_history.iter().skip(known.len()).find_map(Command::takeover) {
+        match history::after(&self.membership_history, history::length(known)).find_map(Command::takeover) {
             Some((plan, _)) => Err(format!("this cluster has not agreed to the takeover by {}", plan.founder)),
             None => Ok(()),
         }
@@ -141,6 +142,18 @@ impl State {
     }
 
     fn replay(&mut self, command: Command) -> Result<(), String> {
+        if let Some(changes) = command.gap() {
+            history::push_gap(&mut self.membership_history, changes);
+            return Ok(());
+        }
+        // The entries before a pruning show its result already.
+        if let Some((signed, pruning)) = command.pruning() {
+            if !self.check_pruning(&signed, pruning)? {
+                return Err("it changes nothing".into());
+            }
+            self.membership_history.push(command);
+            return Ok(());
+        }
         if let Command::ChangeMembership { change } = &command
             && let Some((plan, agreements)) = command.takeover()
         {
@@ -209,12 +222,20 @@ impl State {
     #[must_use]
     pub fn merged_with(&self, other: &[Command]) -> Option<Self> {
         let own = self.membership_history.as_slice();
-        let common = own.iter().zip(other).take_while(|(one, another)| one == another).count();
-        let mut merged = Self::from_history(own.get(..common).filter(|common| !common.is_empty())?).ok()?;
-        let mut tails = [own.get(common..)?, other.get(common..)?];
-        tails.sort_by_key(|tail| (tail.len(), digest(tail)));
-        for command in tails.into_iter().rev().flatten() {
-            merged.apply(command.clone());
+        let common = Some(history::common_length(own, other)).filter(|common| *common > 0)?;
+        let mut sides = [own, other].map(|side| history::split(side, common));
+        // The heads differ only in what was pruned.
+        sides.sort_by_key(|(head, tail)| (history::length(tail), digest(tail), digest(head)));
+        let [(_, shorter_tail), (head, longer_tail)] = sides;
+        let mut merged = Self::from_history(&head).ok()?;
+        for command in longer_tail {
+            match command.gap() {
+                Some(changes) => history::push_gap(&mut merged.membership_history, changes),
+                None => drop(merged.apply(command)),
+            }
+        }
+        for command in shorter_tail {
+            merged.apply(command);
         }
         let is_kept = |old: &MemberRecord| {
             merged.member(&old.cluster).is_some_and(|new| {
@@ -224,6 +245,8 @@ impl State {
             })
         };
         let is_complete = self.members().all(is_kept)
+            // Only now is the pruning verified that allows the gaps of the other history.
+            && history::common_length(&merged.membership_history, own) >= common
             && merged.ejected_keys.is_superset(&self.ejected_keys)
             && merged.retired_keys.is_superset(&self.retired_keys)
             && Generation::of(&merged.membership_history) == Generation::of(own);

@@ -58,6 +58,11 @@ impl State {
         Some(())
     }
 
+    /// Returns the tokens that no join names, whether or not they have expired.
+    pub(crate) fn unused_tokens(&self) -> impl Iterator<Item = &TokenRecord> {
+        self.tokens.values().filter(|token| token.redeemed_by.is_none() && !token.hash.0.is_empty())
+    }
+
     /// Returns true if a member has asked to be ejected. Nobody else can ask in its name.
     pub(crate) fn is_leaving(&self, cluster: &str) -> bool {
         let member = self.member(cluster).filter(|member| !member.ejected);

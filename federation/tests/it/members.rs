@@ -6,6 +6,7 @@ mod departures;
 mod endpoints;
 mod fleets;
 mod moves;
+mod pruning;
 mod repair;
 mod takeovers;
 mod writes;

@@ -2,6 +2,7 @@
 
 mod extensions;
 mod pending;
+mod pruning;
 mod repair;
 mod rotation;
 mod takeovers;

@@ -148,3 +148,27 @@ fn a_full_mesh_admits_only_its_members_until_one_is_ejected() {
     mesh.change(&MembershipChange::Eject { cluster: "shop-1".into(), key: Blob(keys[0].public()) });
     mesh.admit("t", "lab");
 }
+
+#[test]
+fn a_pruned_mesh_keeps_its_join_secret_and_used_shared_tokens_and_refuses_earlier_releases() {
+    let mut mesh = Mesh::new();
+    mesh.apply(mesh.token("secret", "lab-*", 9));
+    for id in ["used", "unused"] {
+        let hash = token::hash_shared_secret(if id == "used" { b"secret" } else { b"other!" });
+        let token = SharedToken {
+            id: id.into(),
+            hash,
+            clusters: "shop-*".into(),
+            max_clusters: 9,
+            expires: 100,
+            is_configured: false,
+        };
+        mesh.apply(token.sign("mesh", "hub", &mesh.key));
+    }
+    mesh.admit("used", "shop-1");
+    let pruning = crate::state::internal::Pruning::new(200, mesh.state.next_raft_id());
+    mesh.apply(pruning.sign("mesh", "hub", &mesh.key));
+    assert_eq!(["secret", "used", "unused"].map(|id| mesh.state.token(id).is_some()), [true, true, false]);
+    assert_eq!(mesh.state.admitted_by("used"), 1);
+    assert!(mesh.refusal("used", "shop-2").contains("cannot verify"));
+}
