@@ -156,8 +156,9 @@ fn address_of_service(worker: &Worker, target: &str) -> Option<SocketAddr> {
     let address: SocketAddrV4 = target.parse().ok()?;
     let [.., index] = address.ip().octets();
     let config = &worker.shared.config;
-    let own = service_address::on_workload(config.common.address, index.into())?;
-    (config.capture.is_none() && own == *address.ip()).then_some(address.into())
+    let is_loopback = service_address::on_workload(config.common.address, index.into()) == Some(*address.ip());
+    let is_virtual = clusterset_ip::internal::is_of_service_on_host((*address.ip()).into());
+    (config.capture.is_none() && (is_loopback || is_virtual)).then_some(address.into())
 }
 
 /// Returns `host:port` if the target is the address of a ServiceEntry's host, with a port that the entry lacks. DNS has

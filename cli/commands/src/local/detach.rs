@@ -16,6 +16,7 @@ use isthmus_localmesh::{
     status::Status,
 };
 use isthmus_output::stdout;
+use isthmus_runtime::disk::internal::lack_of_space;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
@@ -47,7 +48,7 @@ pub async fn detach(state: &StateDir, up: &UpArgs) -> Result<()> {
         let log = std::fs::read_to_string(&path).unwrap_or_default();
         printed = print_new_steps(&log, printed);
         if let Some(exit_status) = exit_status {
-            return Err(exit_error(&log, &path.display().to_string(), exit_status));
+            return Err(exit_error(&log, &path, exit_status));
         }
         if let Some(status) = query_status(state).await.filter(|status| status.first_response_ms.is_some()) {
             let since = *first_response.get_or_insert_with(Instant::now);
@@ -123,10 +124,13 @@ async fn terminate(background: &mut Child) -> Result<()> {
 }
 
 /// Returns the error that the background process has printed.
-fn exit_error(log: &str, log_path: &str, status: ExitStatus) -> anyhow::Error {
+fn exit_error(log: &str, log_path: &Path, status: ExitStatus) -> anyhow::Error {
     match log.lines().rev().find_map(|line| line.strip_prefix("isthmus: ")) {
         Some(reason) => anyhow!("{reason}"),
-        None => anyhow!("the mesh stopped during its start ({status}); see {log_path}"),
+        None if lack_of_space(log_path).is_some() => {
+            anyhow!("the mesh stopped during its start ({status}), and its disk is full; free some space")
+        }
+        None => anyhow!("the mesh stopped during its start ({status}); see {}", log_path.display()),
     }
 }
 
