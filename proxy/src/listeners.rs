@@ -179,7 +179,7 @@ async fn serve_outbound_http<S: Transport + 'static>(worker: Rc<Worker>, entry: 
     let downstream = worker.downstream(&stream);
     let port = match &*entry {
         ClientEntry::Service(_, port, _) => Some(*port),
-        ClientEntry::Address(to) => Some(to.port()),
+        ClientEntry::Address { to, .. } => Some(to.port()),
         ClientEntry::ExplicitProxy | ClientEntry::Static(_) => None,
     };
     let current =

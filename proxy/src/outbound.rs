@@ -2,6 +2,7 @@
 
 pub(crate) mod dns;
 mod filtering;
+mod gone;
 mod guarded;
 mod passthrough;
 pub(crate) mod pod;
@@ -9,7 +10,7 @@ pub(crate) mod stream;
 pub(crate) mod subscription;
 pub(crate) mod udp;
 
-use std::{net::SocketAddr, pin::pin, rc::Rc, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, pin::pin, rc::Rc, sync::Arc};
 
 use isthmus_http::{Body, Exchange, Headers, Refusal, Request, RequestHead, Response, Target as RequestTarget};
 use isthmus_mesh::{
@@ -45,8 +46,9 @@ pub(crate) enum ClientEntry {
     ExplicitProxy,
     /// By the address of a service, with port and scope. The request goes there, unless its host is an alias with routes.
     Service(ServiceName, u16, HostScope),
-    /// By a captured connection to an address that no Service has. Each request may be for another ServiceEntry.
-    Address(SocketAddr),
+    /// By a captured connection to an address that no Service has. `owners` are the hosts of ServiceEntries that had the
+    /// address when the client connected. If there were none, each request may be for another ServiceEntry.
+    Address { to: SocketAddr, owners: BTreeSet<ServiceName> },
     /// By a listener with a fixed upstream.
     Static(StaticUpstream),
 }
@@ -68,12 +70,21 @@ pub(crate) async fn serve(
         to_origin_form(&mut request);
     }
     let Some((state, scope, port)) = service else {
-        if matches!(*entry, ClientEntry::ExplicitProxy)
+        // Only a client of the explicit proxy names its destination in the request. Any other client may pass on the `Host`
+        // of its own visitors.
+        let original = match &*entry {
+            ClientEntry::Service(name, port, scope) => return gone::refuse(&worker, info, name, *port, *scope),
+            ClientEntry::Address { to, owners } => match owners.first() {
+                Some(name) => return gone::refuse(&worker, info, name, to.port(), HostScope::Cluster),
+                None => Some(*to),
+            },
+            ClientEntry::ExplicitProxy | ClientEntry::Static(_) => None,
+        };
+        if original.is_none()
             && let Some(called) = Box::pin(pod::by_host(&worker, host, port.unwrap_or(80))).await
         {
             return Box::pin(serve_pod(&worker, called, info, request)).await;
         }
-        let original = if let ClientEntry::Address(to) = *entry { Some(to) } else { None };
         return passthrough::to_unknown(&worker, info, original, request).await;
     };
     add_missing_host(&mut request.head, || called_authority(&entry, &state, scope, port));
@@ -104,7 +115,7 @@ async fn serve_pod(
 /// Returns the name and port of the service that a client has connected to, or else its address.
 fn called_authority(entry: &ClientEntry, state: &ServiceState, scope: HostScope, port: u16) -> String {
     match (entry, &*state.destination_service(scope).host) {
-        (ClientEntry::Address(to), host) if host.starts_with('*') => to.to_string(),
+        (ClientEntry::Address { to, .. }, host) if host.starts_with('*') => to.to_string(),
         (_, host) if port == 80 => host.to_owned(),
         (_, host) => format!("{host}:{port}"),
     }
@@ -229,7 +240,11 @@ fn requested_service(
         ClientEntry::Service(name, port, scope) => {
             Some((snapshot.requested_at_service(name, host, *port)?, *scope, *port))
         }
-        ClientEntry::Address(to) => {
+        ClientEntry::Address { to, owners } => {
+            // The address may have gone to another host.
+            if !owners.is_empty() && !snapshot.owners_of(*to).any(|owner| owners.contains(owner)) {
+                return None;
+            }
             snapshot.requested_at_address(*to, host).map(|(state, scope)| (state, scope, to.port()))
         }
         _ => snapshot.callable_host(host, port.unwrap_or(80)).map(|(state, scope)| (state, scope, port.unwrap_or(80))),

@@ -51,15 +51,19 @@ pub(super) async fn serve(worker: Rc<Worker>, client: impl Transport + 'static, 
     let mut client = Rewind::new(client);
     let mut server_name = None;
     match first_bytes(&worker, &mut client, to).await {
-        Detected::Http => return serve_outbound_http(worker, Rc::new(ClientEntry::Address(to)), client).await,
+        Detected::Http => {
+            let owners = worker.shared.snapshot.load().owners_of(to).cloned().collect();
+            let entry = Rc::new(ClientEntry::Address { to, owners });
+            return serve_outbound_http(worker, entry, client).await;
+        }
         Detected::Opaque => server_name = detect::server_name(&mut client).await,
         Detected::Silent => {}
     }
     let downstream = Downstream::new(&worker.shared.outputs.workload, &client, server_name.as_deref().unwrap_or(""));
     let (state, refusal) = {
         let snapshot = worker.shared.snapshot.load();
-        let host = snapshot.external_hosts.find(to, server_name.as_deref().map(|name| (name, Naming::Tls)));
-        (host.and_then(|host| snapshot.service(&host.service)), snapshot.refusal_of_unknown())
+        let host = snapshot.external_host_at(to, server_name.as_deref().map(|name| (name, Naming::Tls)));
+        (host.and_then(|host| snapshot.service(host)), snapshot.refusal_of_unknown())
     };
     match (state, refusal) {
         (Some(state), _) => {

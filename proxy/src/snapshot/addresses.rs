@@ -9,6 +9,9 @@ use isthmus_mesh::{
 
 use super::inputs::Summary;
 
+/// The addresses of removed Services that are remembered.
+const MAX_FORMER: u64 = 4096;
+
 /// Several services may have one address. No key is without a service: `None` is where a search begins.
 type ByAddress<T> = PersistentMap<(IpAddr, Option<ServiceName>), T>;
 
@@ -17,6 +20,10 @@ type ByAddress<T> = PersistentMap<(IpAddr, Option<ServiceName>), T>;
 pub(super) struct AddressIndex {
     services: ByAddress<HostScope>,
     workloads: ByAddress<()>,
+    /// The addresses that Services have given up, each with the number of its removal, and the same by that number.
+    former: PersistentMap<IpAddr, u64>,
+    former_by_number: PersistentMap<u64, IpAddr>,
+    removals: u64,
 }
 
 impl AddressIndex {
@@ -34,6 +41,28 @@ impl AddressIndex {
         }
         self.services.extend(service_addresses(new).map(|(address, scope)| (key(address), scope)));
         self.workloads.extend(new.workload_ips.iter().map(|address| (key(*address), ())));
+        for (address, _) in old.into_iter().flat_map(service_addresses) {
+            if self.service_at(address).is_none() {
+                self.remember(address);
+            }
+        }
+    }
+
+    fn remember(&mut self, address: IpAddr) {
+        self.removals += 1;
+        if let Some(earlier) = self.former.insert(address, self.removals) {
+            self.former_by_number.remove(&earlier);
+        }
+        self.former_by_number.insert(self.removals, address);
+        let oldest = self.removals.checked_sub(MAX_FORMER).and_then(|number| self.former_by_number.remove(&number));
+        if let Some(oldest) = oldest {
+            self.former.remove(&oldest);
+        }
+    }
+
+    /// Returns true if a service had this address, and none has it now. Its clients may still connect to it.
+    pub(super) fn is_former(&self, address: IpAddr) -> bool {
+        self.former.contains_key(&address) && self.service_at(address).is_none()
     }
 
     /// Returns the service with this cluster IP or ClusterSet IP.
@@ -74,5 +103,19 @@ mod tests {
         index.replace(&old, Some(&summary), &Summary::default());
         assert_eq!(index.service_at(address), Some((&new, HostScope::Cluster)));
         assert!(index.with_endpoint_at(address).eq([&new]) && index.service_at([10, 0, 0, 0].into()).is_none());
+        assert!(!index.is_former(address));
+    }
+
+    #[test]
+    fn only_the_addresses_of_the_last_removals_are_remembered() {
+        let mut index = AddressIndex::default();
+        let name = ServiceName::new("shop", "a").unwrap();
+        let address = |number: u64| IpAddr::from(u32::try_from(number).unwrap().to_be_bytes());
+        for number in 0..=MAX_FORMER {
+            let summary = Summary { cluster_ips: [address(number)].into(), ..Summary::default() };
+            index.replace(&name, None, &summary);
+            index.replace(&name, Some(&summary), &Summary::default());
+        }
+        assert_eq!([0, 1, MAX_FORMER].map(|number| index.is_former(address(number))), [false, true, true]);
     }
 }

@@ -172,6 +172,10 @@ pub(crate) fn service_destination(state: Arc<ServiceState>, scope: HostScope, po
         HostScope::Cluster if is_served_by_mesh(&state) || state.service.target_of_added(port).is_some() => {
             Destination::Service(state, scope)
         }
+        // Without pods the cluster IP leads nowhere. The client then gets a 503, which shows in the metrics of requests.
+        HostScope::Cluster if state.endpoints.local.is_empty() && may_be_http(&state, port) => {
+            Destination::Service(state, scope)
+        }
         HostScope::Cluster => Destination::Passthrough,
     }
 }
@@ -181,7 +185,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use isthmus_mesh::{
-        model::{Endpoint, EndpointState, Endpoints, Group, Resource, Service, TrafficPolicy},
+        model::{Endpoint, EndpointState, Endpoints, Group, Reach, Resource, Service, TrafficPolicy},
         name::Locality,
         statement::{Port, Protocol},
     };
@@ -193,6 +197,10 @@ mod tests {
     const POD: &str = "10.244.1.9";
 
     fn snapshot_with(global: bool, clusterset: bool, local: bool, remote: bool) -> Snapshot {
+        snapshot_of(global, clusterset, local.then_some(Reach::Sidecar), remote)
+    }
+
+    fn snapshot_of(global: bool, clusterset: bool, local: Option<Reach>, remote: bool) -> Snapshot {
         let name = ServiceName::new("bookinfo", "details").unwrap();
         let service = Service {
             name: name.clone(),
@@ -201,7 +209,10 @@ mod tests {
             address_index: Some(300),
             clusterset_ip: clusterset.then_some([242, 240, 1, 44].into()),
             cluster_ips: vec![CLUSTER_IP.parse().unwrap(), "fd96::7".parse().unwrap()],
-            ports: vec![Port { name: "http".into(), port: 80, protocol: Protocol::Http }],
+            ports: vec![
+                Port { name: "http".into(), port: 80, protocol: Protocol::Http },
+                Port { name: "tcp".into(), port: 90, protocol: Protocol::Tcp },
+            ],
             exported: None,
             routes: vec![],
             stream_routes: vec![],
@@ -223,7 +234,7 @@ mod tests {
         };
         let (labels, identities) = Default::default();
         let group = Group { zone: "a".into(), labels, identities, usable: 1, total: 1, weight: 1 };
-        let local = local.then_some(endpoint).into_iter().collect();
+        let local = local.map(|reach| Endpoint { reach, ..endpoint }).into_iter().collect();
         let remote = remote.then(|| ("west".parse().unwrap(), vec![group])).into_iter().collect();
         let resources = [Resource::Service(service), Resource::Endpoints(Endpoints { service: name, local, remote })];
         let upserts = resources.map(crate::snapshot::tests::upsert).into();
@@ -260,10 +271,21 @@ mod tests {
 
     #[test]
     fn a_service_without_endpoints_that_have_sidecars_is_passed_through() {
-        assert_eq!(resolve(&snapshot_with(false, true, false, false), "10.96.0.7:80"), "passthrough");
-        assert_eq!(resolve(&snapshot_with(false, true, false, true), "10.96.0.7:80"), "passthrough");
-        assert_eq!(resolve(&snapshot_with(true, true, false, true), "10.96.0.7:80"), "bookinfo/details Cluster");
-        assert_eq!(resolve(&snapshot_with(true, true, false, false), "10.96.0.7:80"), "passthrough");
+        let destination =
+            |global, remote| resolve(&snapshot_of(global, true, Some(Reach::Address), remote), "10.96.0.7:80");
+        assert_eq!(destination(false, false), "passthrough");
+        assert_eq!(destination(false, true), "passthrough");
+        assert_eq!(destination(true, true), "bookinfo/details Cluster");
+        assert_eq!(destination(true, false), "passthrough");
+    }
+
+    #[test]
+    fn the_requests_for_a_service_without_pods_are_read() {
+        for has_remote_pods in [false, true] {
+            let snapshot = snapshot_with(false, true, false, has_remote_pods);
+            assert_eq!(resolve(&snapshot, "10.96.0.7:80"), "bookinfo/details Cluster");
+            assert_eq!(resolve(&snapshot, "10.96.0.7:90"), "passthrough");
+        }
     }
 
     #[test]

@@ -8,8 +8,9 @@ use std::{
 };
 
 use isthmus_mesh::{
+    clusterset_ip,
     name::{HostScope, ServiceName},
-    request::external_hosts::Naming,
+    request::external_hosts::{Naming, is_automatic},
     statement::Protocol,
 };
 
@@ -119,26 +120,62 @@ impl Snapshot {
     }
 
     /// Returns the service for a request to the address of a Service: that Service, unless `host` is an alias of it with
-    /// routes.
+    /// routes. `None`: the workload cannot call the Service any more.
     pub(crate) fn requested_at_service(
         &self,
         service: &ServiceName,
         host: &str,
         port: u16,
     ) -> Option<Arc<ServiceState>> {
+        let state = self.callable(service, port)?;
         let alias = self.routed_names.lead_to(service).then(|| self.routed_names.exact(host)).flatten();
         match alias.filter(|alias| alias.target.as_ref() == Some(service)) {
             // The routes of the alias apply at each port of the Service, because DNS knows no ports.
             Some(alias) => self.called_state(self.entry(&alias.service)?, port),
-            None => self.callable(service, port),
+            None => Some(state),
         }
     }
 
     /// Returns the service for a request to an address that no Service has.
     pub(crate) fn requested_at_address(&self, to: SocketAddr, host: &str) -> Option<(Arc<ServiceState>, HostScope)> {
-        let of_entry = || self.service(&self.external_hosts.find(to, Some((host, Naming::Http)))?.service);
-        let state = self.routed_host(host, to.port()).or_else(of_entry);
-        Some((state.or_else(|| self.routed_wildcard(host, to.port()))?, HostScope::Cluster))
+        let of_entry = self.external_host_at(to, Some((host, Naming::Http)));
+        let may_choose = |name: &&RoutedName| {
+            if self.is_reserved(to) || self.owners_of(to).next().is_some() {
+                // Only the client of an alias arrives at the address of a service with another name.
+                let last = self.entry(&name.service).and_then(|alias| self.aliases_from(alias).last());
+                last.is_some_and(|last| Some(&last.name) == of_entry)
+            } else {
+                true
+            }
+        };
+        let routed = |name: Option<&RoutedName>| self.routed_state(name.filter(may_choose)?, to.port());
+        let state = routed(self.routed_names.exact(host)).or_else(|| self.service(of_entry?));
+        Some((state.or_else(|| routed(self.routed_names.by_wildcard(host)))?, HostScope::Cluster))
+    }
+
+    /// Returns the host of a ServiceEntry for a connection to an address that no Service serves.
+    pub(crate) fn external_host_at(&self, to: SocketAddr, name: Option<(&str, Naming)>) -> Option<&ServiceName> {
+        let host = self.external_hosts.find(to, name)?;
+        let has_address = || self.external_hosts.at(to).next().is_some();
+        (!self.is_reserved(to) || has_address()).then_some(&host.service)
+    }
+
+    /// Returns the hosts of ServiceEntries that have this very address, and not just a block around it.
+    pub(crate) fn owners_of(&self, to: SocketAddr) -> impl Iterator<Item = &ServiceName> {
+        let address = clusterset_ip::to_ipv4(to.ip());
+        let hosts = self.external_hosts.at(to);
+        hosts.filter(move |host| self.external_hosts.dns_addresses(host).contains(&address)).map(|host| &host.service)
+    }
+
+    /// Returns true if only a service can be meant by this address, even if the service or this port of it is gone. What its
+    /// client sends must then not choose another destination.
+    fn is_reserved(&self, to: SocketAddr) -> bool {
+        let address = clusterset_ip::to_ipv4(to.ip());
+        // A Service that is hidden from the workload is like any unknown address, which a ServiceEntry may open.
+        let is_callable = |name| self.entry(name).is_some_and(|entry| self.imports(entry, to.port()));
+        is_automatic(address)
+            || self.addresses.is_former(address)
+            || self.service_at(address).is_some_and(|(name, _)| is_callable(name))
     }
 }
 

@@ -24,6 +24,7 @@ mod metrics;
 mod offers;
 mod rate_limits;
 mod refused_connections;
+mod removed_services;
 mod retries;
 mod routed_names;
 mod routes;

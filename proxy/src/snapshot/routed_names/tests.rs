@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use isthmus_mesh::{
     model::{
-        ALL_CALLERS, CallerRouting, ExternalService, HostDefinition, HttpRoute, Resource, Service, TrafficPolicy,
-        WeightedDestination,
+        ALL_CALLERS, CallerRouting, Endpoint, EndpointState, Endpoints, ExternalService, HostDefinition, HttpRoute,
+        Reach, Resource, Service, TrafficPolicy, WeightedDestination,
     },
     statement::Port,
 };
@@ -64,7 +64,19 @@ fn routed(host: &str) -> Resource {
 fn snapshot(resources: Vec<Resource>) -> Snapshot {
     let address: SocketAddr = GATEWAY_ADDRESS.parse().unwrap();
     let gateway = Resource::Service(Service { cluster_ips: vec![address.ip()], ..service("gateway.edge") });
-    let upserts = resources.into_iter().chain([gateway]).map(upsert).collect();
+    let pod = Endpoint {
+        id: "gateway-1".parse().unwrap(),
+        address: "10.244.1.9:80".parse().unwrap(),
+        locality: Default::default(),
+        labels: BTreeMap::new(),
+        identity: "spiffe://local.mesh.test/ns/edge/sa/gateway".parse().unwrap(),
+        weight: 1,
+        state: EndpointState::Ready,
+        targets: [(80, 80)].into(),
+        reach: Reach::Address,
+    };
+    let pods = Endpoints { service: service("gateway.edge").name, local: vec![pod], remote: BTreeMap::new() };
+    let upserts = resources.into_iter().chain([gateway, Resource::Endpoints(pods)]).map(upsert).collect();
     Builder::new(common(), 1).in_namespace("shop").apply(upserts, &[], true)
 }
 
@@ -114,6 +126,60 @@ fn the_host_chooses_among_these_names_at_an_unknown_address() {
         let found = snapshot.requested_at_address(OUTSIDE_ADDRESS.parse().unwrap(), host);
         assert_eq!(found.map(|(state, _)| state.service.name.to_string()).as_deref(), expected, "{host}");
     }
+}
+
+/// Returns the host of a ServiceEntry with the ports 80 and 81. Its address may be `automatic` or empty.
+fn entry(host: &str, address: &str) -> Resource {
+    let ports = [80, 81].map(|port| Port { name: format!("http-{port}"), port, protocol: Protocol::Http }).to_vec();
+    let definition = HostDefinition {
+        host: host.into(),
+        ports: ports.clone(),
+        addresses: address.parse().into_iter().collect(),
+        automatic_address: address == "automatic",
+        ..HostDefinition::default()
+    };
+    let service = Service { ports, ..service(host) };
+    Resource::ExternalService(Box::new(ExternalService { service, definitions: vec![definition], routed: vec![] }))
+}
+
+fn requested(snapshot: &Snapshot, to: &str, host: &str) -> Option<String> {
+    snapshot.requested_at_address(to.parse().unwrap(), host).map(|(state, _)| state.service.name.to_string())
+}
+
+#[test]
+fn at_the_address_of_a_service_entry_the_host_chooses_only_an_alias_of_it() {
+    let snapshot = snapshot(vec![
+        entry("api.own.test", "192.0.2.1/32"),
+        entry("www.block.test", "198.51.100.0/24"),
+        entry("www.other.test", ""),
+        alias(with_routes("own.shop"), "api.own.test"),
+        alias(with_routes("other.shop"), "www.other.test"),
+        routed("www.a.test"),
+    ]);
+    for host in ["www.other.test", "other", "www.a.test"] {
+        assert_eq!(requested(&snapshot, OUTSIDE_ADDRESS, host).as_deref(), Some("own.test/api"), "{host}");
+    }
+    assert_eq!(requested(&snapshot, OUTSIDE_ADDRESS, "own").as_deref(), Some("shop/own"));
+    assert_eq!(requested(&snapshot, "198.51.100.7:80", "www.a.test").as_deref(), Some("a.test/www"));
+    let owners = |to: &str| snapshot.owners_of(to.parse().unwrap()).count();
+    assert_eq!([OUTSIDE_ADDRESS, "198.51.100.7:80"].map(owners), [1, 0]);
+}
+
+#[test]
+fn no_name_chooses_at_an_address_whose_service_or_port_is_gone() {
+    let gateway = Service { cluster_ips: vec![[10, 96, 0, 7].into()], ..service("gateway.edge") };
+    let hello = alias(with_routes("hello.shop"), &gateway.name.cluster_host());
+    let name = gateway.name.clone();
+    let resources = [Resource::Service(gateway), entry("www.other.test", ""), routed("www.a.test"), hello];
+    let mut builder = Builder::new(common(), 1).in_namespace("shop");
+    let before = builder.apply(resources.map(upsert).into(), &[], true);
+    let after = builder.apply(vec![], &[format!("service/{name}")], true);
+    assert!(before.requested_at_service(&name, "hello", 80).is_some());
+    assert!(after.requested_at_service(&name, "hello", 80).is_none());
+    for (snapshot, to) in [(&before, "10.96.0.7:81"), (&after, GATEWAY_ADDRESS), (&after, "240.240.0.1:80")] {
+        assert_eq!(["www.other.test", "www.a.test"].map(|host| requested(snapshot, to, host)), [None, None], "{to}");
+    }
+    assert_eq!(requested(&after, OUTSIDE_ADDRESS, "www.other.test").as_deref(), Some("other.test/www"));
 }
 
 #[test]
