@@ -103,8 +103,8 @@ impl Entry {
     }
 
     fn build(&self, context: &Context, idle: Arc<AtomicU8>) -> Option<Arc<ServiceState>> {
-        let retained = context.retained(&self.name);
-        let mut retained = retained.lock();
+        let shared = context.retained(&self.name);
+        let mut retained = shared.lock();
         if let Some(built) = self.with_built(context, Built::clone).filter(|built| built.context >= context.version) {
             return Some(built.state);
         }
@@ -129,6 +129,9 @@ impl Entry {
         let state = Arc::new(state);
         let built = Built { workload: context.workload, context: context.version, state: Arc::clone(&state), idle };
         self.set_built(context, Some(&built));
+        // The task of the feed forgets the services without a state, and may have run during the build. The requests of this
+        // state would then be missing from all load reports.
+        context.called.lock().insert(self.name.clone(), Arc::clone(&shared));
         Some(state)
     }
 

@@ -226,6 +226,23 @@ fn the_state_of_a_service_is_built_by_its_first_request_and_dropped_when_unused(
 }
 
 #[test]
+fn a_service_counts_as_called_although_unused_ones_were_released_during_its_first_request() {
+    let mut builder = Builder::new(common(), 1);
+    let snapshot = builder.apply(vec![service("details"), endpoints("details", &["west"])], &[], true);
+    let retained = snapshot.context.retained(&service_name("details"));
+    std::thread::scope(|scope| {
+        let _stops_the_build = retained.lock();
+        scope.spawn(|| state(&snapshot, "details"));
+        // The list of called services, this test and the request each have a reference.
+        while std::sync::Arc::strong_count(&retained) < 3 {
+            std::thread::yield_now();
+        }
+        builder.release_unused();
+    });
+    assert_eq!(snapshot.called_services().count(), 1);
+}
+
+#[test]
 fn a_service_that_was_not_called_follows_all_changes_too() {
     let mut builder = Builder::new(common(), 1);
     let failover = || failover("details", "west", 0.2, None);
