@@ -15,7 +15,7 @@
 //! A load balancer may turn a reset into an orderly end. So a server takes any end of a lane for a lost leg, and
 //! notices a dead client's proxy only when its wait for a repair ends.
 
-use std::{io, net::Shutdown, sync::Arc, time::Duration};
+use std::{future::poll_fn, io, net::Shutdown, sync::Arc, task::Poll, time::Duration};
 
 use bytes::BytesMut;
 use isthmus_http::batching::Turn;
@@ -36,6 +36,7 @@ use tokio::{
 use crate::{
     context::Context,
     frame_reader,
+    proxy_watch::ProxyWatch,
     refusal::refuse,
     splice::Pipes,
     transfers::Meter,
@@ -159,10 +160,17 @@ impl Lane {
             }
             fail_after_grace(io::ErrorKind::ConnectionReset.into()).await
         };
+        let mut watch = ProxyWatch::new();
+        // It never ends, because the copy finds the connection broken.
+        let watching = poll_fn(|cx| {
+            watch.poll(cx, proxy);
+            Poll::Pending
+        });
         tokio::select! {
             biased;
             copied = async { tokio::try_join!(sending, receiving) } => copied.and_then(|_| set_linger(None)),
             failed = unnoticed_reset => failed,
+            never = watching => never,
         }
     }
 }

@@ -21,6 +21,7 @@
 //! | [`tunnel`], [`tunnels`] | one tunnel; all tunnels and the paths that they form |
 //! | [`stream`], [`pipe`], [`flow`] | a stream's header and answer, its bytes, and its credit |
 //! | `lane`, `splice` | a heavy stream on a TCP connection of its own; relaying without a copy |
+//! | `proxy_watch` | noticing a local proxy that has vanished |
 //! | `udp_flow` | the payloads of a UDP flow, in QUIC datagrams and on its stream |
 //! | [`measurement`], [`comparison`], [`link_test`] | measuring a tunnel, for the choice of a transport and for operators |
 //! | [`reporting`] | probes, heartbeats, and reports to control |
@@ -64,6 +65,7 @@ pub mod path_updates;
 pub mod peering;
 pub mod pipe;
 pub mod probes;
+mod proxy_watch;
 pub mod refusal;
 pub mod reporting;
 pub mod run;

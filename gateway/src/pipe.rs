@@ -7,6 +7,7 @@ mod first_answer;
 mod proxy_half;
 mod receive;
 mod send;
+mod watched;
 
 use std::{
     future::poll_fn,
@@ -24,9 +25,9 @@ use tokio::{
     net::TcpStream,
 };
 
-use self::{first_answer::FirstAnswer, proxy_half::ProxyHalf, send::Source};
-use crate::stream::Stream;
+use self::{first_answer::FirstAnswer, proxy_half::ProxyHalf, send::Source, watched::Watched};
 pub use crate::transport::stream::RESET_CODE;
+use crate::{proxy_watch::ProxyWatch, stream::Stream};
 
 /// The bytes that wait in each direction between a stream and a user of it in this process.
 const SOCKET_BUFFER: usize = 64 * 1024;
@@ -66,6 +67,7 @@ pub(crate) async fn run_dialled(
         tokio::time::sleep(BREAK_GRACE).await;
     };
     let (from, to) = local.tcp.split();
+    let from = Watched { half: from, watch: stream.is_movable.then(ProxyWatch::new) };
     let from = ProxyHalf { half: FirstAnswer { half: from, winner }, has_broken };
     let to = ProxyHalf { half: to, has_broken };
     tokio::select! {

@@ -9,6 +9,8 @@
 
 #![cfg(target_os = "linux")]
 
+#[doc(hidden)]
+pub mod internal;
 pub mod netlink;
 pub mod nftables;
 pub mod peer;

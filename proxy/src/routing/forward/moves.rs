@@ -4,6 +4,7 @@ mod lane_review;
 mod lanes;
 mod new_leg;
 mod reason;
+mod vanished;
 mod zone_review;
 
 use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
@@ -20,6 +21,7 @@ use self::{
     lane_review::LaneReview,
     new_leg::{LegError, LegOpener},
     reason::Reason,
+    vanished::Vanished,
     zone_review::ZoneReview,
 };
 use crate::{
@@ -42,6 +44,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 /// The pause after a refusal, while the old leg still stands.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(3);
+/// How often a stream without a leg asks a gateway that has no path. The gateway may know that there will be none.
+const ASK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time in which the path updates catch up with a leg that has just been answered.
 const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
 /// A stream that loses more legs within [`LOSS_WINDOW`] is reset. A gateway that evicts a stalled stream would otherwise get
@@ -203,6 +207,7 @@ impl Mover {
         let patience = driver.stream().outage_timeout().unwrap_or_default() + REPAIR_MARGIN;
         let mut silent_since = None;
         let mut failed = None;
+        let mut vanished = Vanished::default();
         while let Some(reason) = self.reason(driver) {
             silent_since = (reason != Reason::Drain).then(|| silent_since.unwrap_or_else(Instant::now));
             // A leg that is only silent may recover, and its gateway decides how long it waits.
@@ -211,12 +216,17 @@ impl Mover {
                 let has_news = || self.reason(driver) != Some(reason) || self.gateway(reason, None).is_some();
                 let news = self.worker.shared.path_updates.wait_until(has_news);
                 match deadline {
-                    Some(deadline) => timeout_at(deadline, news).await.or(Err(LegError::NoPath))?,
+                    Some(deadline) => {
+                        if timeout_at(deadline.min(Instant::now() + ASK_INTERVAL), news).await.is_err() {
+                            self.ask_without_path(driver, deadline).await?;
+                        }
+                    }
                     None => tokio::select! {
                         () = news => {}
                         () = driver.leg_lost() => {}
                     },
                 }
+                vanished = Vanished::default();
                 continue;
             };
             let Err(error) = self.attempt(driver, gateway, reason).await else {
@@ -225,13 +235,36 @@ impl Mover {
             tracing::debug!(cluster = %self.opener.cluster, %gateway, %error, "a connection has not got a new leg");
             failed = Some(gateway);
             let is_refused = error.is_refusal();
+            let has_vanished = vanished.observe(driver.has_leg_ended(), &error, Instant::now());
             match deadline {
-                Some(deadline) if is_refused || Instant::now() >= deadline => return Err(error),
+                Some(deadline) if is_refused || has_vanished || Instant::now() >= deadline => return Err(error),
                 Some(_) => tokio::time::sleep(backoff.next()).await,
                 None => pause(driver, if is_refused { PAUSE_AFTER_REFUSAL } else { backoff.next() }).await,
             }
         }
         Ok(())
+    }
+
+    /// Returns the reason why it is of no use to wait for a path any longer, if there is one.
+    async fn ask_without_path(&mut self, driver: &Driver, deadline: Instant) -> Result<(), LegError> {
+        if Instant::now() >= deadline {
+            return Err(LegError::NoPath);
+        }
+        let Some(gateway) = self.live_gateway() else { return Ok(()) };
+        match self.attempt(driver, gateway, Reason::Loss).await {
+            Ok(()) => self.record_loss(),
+            Err(error) if error.is_refusal() => Err(error),
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// Returns any local gateway that sends its path updates.
+    fn live_gateway(&self) -> Option<SocketAddr> {
+        let shared = &self.worker.shared;
+        let snapshot = shared.snapshot.load();
+        let gateways = snapshot.mesh.as_ref()?.gateways.iter().copied();
+        let live: Vec<_> = gateways.filter(|gateway| shared.path_updates.is_any_alive(|own| own == *gateway)).collect();
+        fastrand::choice(live)
     }
 
     /// Returns a local gateway whose path works, and if possible not the gateway that has just failed.

@@ -73,6 +73,11 @@ impl Driver {
         self.0.borrow().is_reset_buried
     }
 
+    /// Returns true if the lost leg had an orderly end. That is how a gateway says that its connection with the other proxy broke.
+    pub(crate) fn has_leg_ended(&self) -> bool {
+        self.0.borrow().has_leg_ended
+    }
+
     /// Repeats the reset on a new leg.
     pub(crate) fn repeat_reset(leg: Box<dyn Transport>) {
         State::new(leg, KeptBytes::default()).close();
@@ -109,6 +114,7 @@ impl Driver {
     pub(crate) fn adopt(&self, leg: Box<dyn Transport>, number: u64, kind: Move, received: u64) -> bool {
         limit_unsent(&leg);
         let state = &mut *self.0.borrow_mut();
+        state.has_leg_ended = false;
         if kind == Move::Repair {
             state.stream.legs().for_each(|old| old.reset());
         }

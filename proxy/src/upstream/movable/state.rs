@@ -70,6 +70,8 @@ pub(crate) struct State {
     pub(super) is_reset_buried: bool,
     /// At a server, the number of the newest leg that is a lane.
     pub(super) lane: Option<u64>,
+    /// True if the lost leg had an orderly end, and no reset.
+    pub(super) has_leg_ended: bool,
     /// True once the session is dropped.
     pub(super) is_released: bool,
 }
@@ -94,6 +96,7 @@ impl State {
             wants_reset: false,
             is_reset_buried: false,
             lane: None,
+            has_leg_ended: false,
             is_released: false,
         }
     }
@@ -165,7 +168,10 @@ impl State {
     fn on_read(&mut self, result: &io::Result<usize>) {
         match result {
             Ok(0) if self.is_end_of_client() => self.close(),
-            Ok(0) | Err(_) => self.lose_leg(),
+            Ok(0) | Err(_) => {
+                self.has_leg_ended = result.is_ok();
+                self.lose_leg();
+            }
             Ok(_) if self.stream.is_over() => self.close(),
             Ok(_) if self.stream.take_news() => self.driver.wake_by_ref(),
             Ok(_) if self.stream.is_ack_due() => self.transmit(),

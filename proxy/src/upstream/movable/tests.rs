@@ -74,6 +74,21 @@ async fn the_last_bytes_of_a_dropped_session_arrive_through_moves() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_client_knows_of_the_orderly_end_of_its_leg_until_it_has_another() {
+    run(async {
+        let (near, far) = duplex(1000);
+        let client = start(near, Role::Client);
+        drop(far);
+        sleep(Duration::from_millis(1)).await;
+        assert!(client.driver.stream().needs_leg() && client.driver.has_leg_ended());
+        let (near, _far) = duplex(1000);
+        assert!(client.driver.adopt(Box::new(near), 1, Move::Repair, 0));
+        assert!(!client.driver.has_leg_ended());
+    })
+    .await;
+}
+
 /// Returns a workload whose other streams hold all its memory.
 fn exhausted() -> KeptBytes {
     let workload = KeptBytes::default();

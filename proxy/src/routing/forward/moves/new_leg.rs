@@ -31,6 +31,9 @@ pub(super) enum LegError {
     /// The same, because the export is withdrawn.
     #[error("{0}")]
     NotExported(String),
+    /// A gateway has waited in vain, usually for the server's proxy.
+    #[error("{0}")]
+    Unanswered(String),
     #[error(transparent)]
     Failed(#[from] io::Error),
     #[error("no local gateway has a usable path to the cluster")]
@@ -44,6 +47,7 @@ impl LegError {
         match refuse.reason() {
             Reason::NotExported => Self::NotExported(refuse.detail),
             Reason::NoEndpoint | Reason::Forbidden => Self::Refused(refuse.detail),
+            Reason::Timeout => Self::Unanswered(refuse.detail),
             _ => failed(&refuse.detail),
         }
     }
@@ -148,6 +152,7 @@ mod tests {
         for (reason, is_refusal, close_reason) in [
             (Reason::NotExported, true, CloseReason::NotOffered),
             (Reason::NoEndpoint, true, CloseReason::Lost),
+            (Reason::Timeout, false, CloseReason::Lost),
             (Reason::NoTunnel, false, CloseReason::Lost),
         ] {
             let error = LegError::of_gateway(Refuse { reason: reason.into(), ..Refuse::default() });
