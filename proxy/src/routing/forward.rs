@@ -125,7 +125,7 @@ async fn send(worker: &Rc<Worker>, target: &Target<'_>, request: &OutgoingReques
     if target.is_mirror {
         request.body.stay_out_of_budget();
     }
-    let tally = Tally::new(worker, target, request);
+    let tally = Tally::new(worker, target, request, affinity.as_ref().map(Affinity::session));
     let attempting = pin!(async {
         let offers = Offers::new(target, priorities, chosen, request, &tally);
         let mut attempts = Attempts::new(worker, target, priorities, request, hash, &tally, offers);

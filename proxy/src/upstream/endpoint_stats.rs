@@ -31,6 +31,8 @@ pub(crate) struct EndpointStats {
     /// False while there is no outlier state. Most endpoints never fail, and their requests take no lock.
     has_failures: AtomicBool,
     outlier: Mutex<outlier::Detector>,
+    /// The sessions that have failed since the last success or ejection.
+    failed_sessions: Mutex<Vec<u64>>,
     readiness: Mutex<Readiness>,
     zone: Mutex<Arc<str>>,
     ports: Mutex<BTreeMap<u16, PortHealth>>,
@@ -78,6 +80,7 @@ impl EndpointStats {
             active_requests: AtomicU32::new(0),
             has_failures: AtomicBool::new(false),
             outlier: Mutex::default(),
+            failed_sessions: Mutex::default(),
             ports: Mutex::default(),
             readiness: Mutex::new(Readiness::Since(now())),
             zone: Mutex::default(),
@@ -150,7 +153,28 @@ impl EndpointStats {
         let mut detector = self.outlier.lock();
         let is_ejected = detector.observe(result, now(), policy, outlier::may_eject(total, ejected, policy));
         self.has_failures.store(*detector != outlier::Detector::default(), Ordering::Release);
+        drop(detector);
+        if is_ejected || result == RequestResult::Success {
+            self.failed_sessions.lock().clear();
+        }
         is_ejected
+    }
+
+    /// Notes that a request of a session has failed. Returns true if outlier detection should count that.
+    pub(crate) fn note_failed_session(&self, session: u64, policy: &OutlierDetection) -> bool {
+        if self.is_ejected() {
+            return false;
+        }
+        let mut sessions = self.failed_sessions.lock();
+        // Enough sessions have failed, and only the limit of ejections has kept the endpoint in service.
+        if sessions.len() >= policy.consecutive_errors as usize {
+            return true;
+        }
+        let is_new = !sessions.contains(&session);
+        if is_new {
+            sessions.push(session);
+        }
+        is_new
     }
 }
 
@@ -260,6 +284,18 @@ mod tests {
         assert_eq!([weight(true, true), weight(true, false)], [100, 100]);
         weight(false, false);
         assert_eq!(weight(true, false), 10);
+    }
+
+    #[test]
+    fn each_session_counts_once_until_a_success() {
+        let stats = EndpointStats::new("a");
+        let policy = OutlierDetection::default();
+        let ejects = |session| {
+            stats.note_failed_session(session, &policy) && stats.observe(RequestResult::Failure, &policy, || (2, 0))
+        };
+        assert!(!(1..=4).cycle().take(100).any(ejects));
+        stats.observe(RequestResult::Success, &policy, || (2, 0));
+        assert_eq!((1..100).find(|session| ejects(*session)), Some(5));
     }
 
     #[test]

@@ -29,6 +29,7 @@ mod retries;
 mod routed_names;
 mod routes;
 mod scripts;
+mod sessions;
 mod telemetry;
 mod traffic_policies;
 mod uploads;

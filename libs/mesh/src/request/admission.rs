@@ -9,6 +9,7 @@
 //! | `queue` | Do more requests wait than the application works on, for the head of their response or for its end? |
 //! | `failures`, `record`, `history` | Do the requests of this caller or this route fail? |
 //! | `rejections` | Does the application reject what the first choice of a spilled request accepts? |
+//! | `sessions` | Does the application fail so many different sessions that they should leave it? |
 //!
 //! Time is an argument: the reading of any monotonic clock.
 
@@ -17,6 +18,7 @@ mod history;
 mod queue;
 mod record;
 mod rejections;
+mod sessions;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +29,7 @@ use self::{
     queue::{Place, Queues},
     record::{Finished, Origin},
     rejections::Rejections,
+    sessions::Sessions,
 };
 use super::{
     offer::{Cause, Decline, Offer, fails_clearly_less},
@@ -156,6 +159,7 @@ pub struct Admission {
     body_queues: Queues,
     failures: Failures,
     rejections: Rejections,
+    sessions: Sessions,
     /// The usual latency of the last request that had one.
     last_usual: Option<Duration>,
 }
@@ -172,16 +176,28 @@ impl Admission {
         now: Duration,
         random: f64,
     ) -> Result<Ticket, Declined> {
-        let arrival = Arrival { route: arrival.route.map(|route| self.routes.classify(route)), ..*arrival };
+        let offer = arrival.offer.filter(|_| !remarks.is_final);
+        let arrival = Arrival { route: arrival.route.map(|route| self.routes.classify(route)), offer, ..*arrival };
         let route = arrival.origin().route;
         if arrival.is_spilled() && remarks.rejected_percent.is_some() && self.rejections.refuses(route, now) {
             return Err(Declined::refusal());
         }
         if let Some(mut declined) = self.judge(&arrival, remarks, now) {
             declined.remarks.rejected_percent = self.rejections.percent(route);
+            declined.remarks.session = remarks.session;
+            declined.remarks.ends_session =
+                remarks.session.is_some_and(|session| self.sessions.may_leave(session, &declined.decline, now));
             return Err(declined);
         }
-        Ok(Ticket { remarks, ..self.deliver(&arrival, now, random) })
+        let ticket = Ticket { remarks, ..self.deliver(&arrival, now, random) };
+        self.note_waiting_session(&ticket, now);
+        Ok(ticket)
+    }
+
+    fn note_waiting_session(&mut self, ticket: &Ticket, now: Duration) {
+        if let Some((session, usual)) = ticket.remarks.session.zip(ticket.usual).filter(|_| ticket.place.is_some()) {
+            self.sessions.wait(session, usual, now);
+        }
     }
 
     /// Returns why an offer without remarks should go elsewhere, or `None` if the request is to be delivered.
@@ -269,11 +285,15 @@ impl Admission {
     /// Notes that the application has a whole request, which it has not answered yet.
     pub fn uploaded(&mut self, ticket: &mut Ticket, now: Duration) {
         ticket.place = ticket.usual.and_then(|usual| self.queues.enter(usual, now));
+        self.note_waiting_session(ticket, now);
     }
 
     /// Counts the head of a response. The request is not judged before [`Self::ended`], because its body may still fail.
     pub fn answered(&mut self, ticket: &Ticket, ending: Ending, wait: Wait, now: Duration) {
         let is_success = ending == Ending::Success;
+        if ticket.remarks.session.is_some() {
+            self.sessions.end_waits();
+        }
         if let Some(place) = &ticket.place {
             self.queues.answered(place, wait.duration(), ending, now);
         }
@@ -332,6 +352,12 @@ impl Admission {
     /// Counts how a request that was answered has ended. `random` is from 0 to 1.
     pub fn ended(&mut self, ticket: &Ticket, ending: Ending, now: Duration, random: f64) {
         self.failures.record(&Finished { origin: ticket.origin, ending, began: ticket.began, now, random });
+        // Requests without a session prove nothing, because a broken application may still answer its health checks.
+        match ticket.remarks.session {
+            Some(session) if ending.is_failure() => self.sessions.fail(session, ending == Ending::Unanswered),
+            Some(_) => self.sessions.succeed(),
+            None => {}
+        }
     }
 
     /// Counts a request whose caller has given up before the response. `random` is from 0 to 1.

@@ -7,6 +7,9 @@
 //! The mark is the header `x-isthmus-offer`, and a decline is a 503 with `x-isthmus-declined`. Once the server's
 //! sidecar has read over 64 KiB of the body, it sends a 102 with `x-isthmus-receipt`, and no longer declines. Offers
 //! need version 2 of the inner protocol.
+//!
+//! The offer of a session names it in its [remarks](super::remarks). Unless the decline ends the session, the request
+//! returns to the same endpoint at once, as a final offer.
 
 use std::{borrow::Cow, fmt, time::Duration};
 

@@ -1,4 +1,5 @@
 //! The words that follow an [offer or a decline](super::offer) since release 0.5.0. Earlier releases skip them.
+//! Release 0.6.0 adds the words on sessions, which 0.5.0 skips in turn.
 
 use std::{borrow::Cow, fmt::Write as _, time::Duration};
 
@@ -14,12 +15,23 @@ pub struct Remarks {
     pub waits_after_head: bool,
     /// Of a decline: the endpoint denies or rejects what the first choice accepts.
     pub is_refusal: bool,
+    /// Of an offer: the hash that binds it to its endpoint. A decline repeats it, which shows that the endpoint knows
+    /// [`Self::is_final`].
+    pub session: Option<u64>,
+    /// Of an offer: it has to be delivered, and is marked only so that it counts for its session.
+    pub is_final: bool,
+    /// Of a decline: the endpoint is so broken that the session should leave it.
+    pub ends_session: bool,
 }
 
 /// A shorter body needs no mention. So the offers of most requests stay the same few texts.
 const MIN_BODY: Duration = Duration::from_millis(25);
 
 impl Remarks {
+    /// The session of all requests that get their cookie only now. A client that keeps no cookies would otherwise count as
+    /// many sessions.
+    pub const NEW_SESSION: u64 = 0;
+
     /// Reads them from the text of an offer or a decline.
     #[must_use]
     pub fn parse(text: &[u8]) -> Self {
@@ -32,6 +44,9 @@ impl Remarks {
                 }
                 ("after_head", _) => remarks.waits_after_head = true,
                 ("refused", _) => remarks.is_refusal = true,
+                ("session", hash) => remarks.session = u64::from_str_radix(hash, 16).ok(),
+                ("final", _) => remarks.is_final = true,
+                ("ends_session", _) => remarks.ends_session = true,
                 _ => {}
             }
         }
@@ -54,6 +69,15 @@ impl Remarks {
         if self.is_refusal {
             text.to_mut().push_str(" refused");
         }
+        if let Some(session) = self.session {
+            let _ = write!(text.to_mut(), " session={session:x}");
+        }
+        if self.is_final {
+            text.to_mut().push_str(" final");
+        }
+        if self.ends_session {
+            text.to_mut().push_str(" ends_session");
+        }
         text
     }
 }
@@ -66,14 +90,22 @@ mod tests {
     #[test]
     fn they_pass_beside_the_texts_that_earlier_releases_read() {
         let body = Some(Duration::from_millis(512));
-        let remarks = Remarks { body, rejected_percent: Some(3), waits_after_head: true, is_refusal: true };
+        let remarks = Remarks {
+            body,
+            rejected_percent: Some(3),
+            waits_after_head: true,
+            is_refusal: true,
+            session: Some(255),
+            is_final: true,
+            ends_session: true,
+        };
         for plain in ["200", "200 overloaded 0 450"] {
             let text = remarks.append_to(plain.into());
-            assert_eq!(text, format!("{plain} body=512 rejects=3 after_head refused"));
+            assert_eq!(text, format!("{plain} body=512 rejects=3 after_head refused session=ff final ends_session"));
             assert_eq!(Remarks::parse(text.as_bytes()), remarks);
             assert_eq!(Offer::parse(text.as_bytes()), Offer::parse(plain.as_bytes()));
         }
         assert_eq!(Decline::parse(&remarks.append_to("failing 5 0".into())), Decline::parse("failing 5 0"));
-        assert_eq!(Remarks::parse(b"200 body=-1 rejects=101 later"), Remarks::default());
+        assert_eq!(Remarks::parse(b"200 body=-1 rejects=101 session=x later"), Remarks::default());
     }
 }

@@ -7,7 +7,7 @@ use isthmus_mesh::{
     hash::fnv1a,
     model::{Algorithm, HashCookie, HashKey, HashTableKind},
     name::ClusterName,
-    request::{hash_table::MAX_LISTED_MEMBERS, priority::Priority},
+    request::{hash_table::MAX_LISTED_MEMBERS, priority::Priority, remarks::Remarks},
 };
 use isthmus_wire::tunnel::{HashTable, hash_table::Kind};
 
@@ -46,6 +46,11 @@ impl Affinity {
                 Some(Self::new(address.unwrap_or(config.common.address).to_canonical().to_string().as_bytes()))
             }
         }
+    }
+
+    /// Returns the number under which its failures count.
+    pub(super) fn session(&self) -> u64 {
+        if self.new_cookie.is_some() { Remarks::NEW_SESSION } else { self.hash }
     }
 
     fn new(key: &[u8]) -> Self {

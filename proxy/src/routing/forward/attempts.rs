@@ -180,12 +180,17 @@ impl<'a> Attempts<'a> {
             let is_part_refused = tried.part.is_some_and(|part| note_part_failure(&mut tried, part, &result));
             // A lost path, a stale connection or an outdated split is not the fault of the endpoints.
             let is_stale = result.as_ref().is_err_and(AttemptError::is_stale_connection);
-            let is_excused = is_stale || is_part_refused || result.as_ref().is_err_and(|error| error.path_lost);
+            let is_path_lost = result.as_ref().is_err_and(|error| error.path_lost);
+            let is_excused = is_stale || is_part_refused || is_path_lost;
             // The endpoint of a stale connection may be picked again, but only once, so that it cannot use up all
             // attempts.
-            if is_stale && !was_stale {
+            let is_first_stale = is_stale && !was_stale;
+            if is_first_stale {
                 was_stale = true;
-                tried.local.pop();
+                // The endpoint of a session is forgotten below, also in a remote cluster.
+                if self.hash.is_none() {
+                    tried.local.pop();
+                }
             }
             silence = result.as_ref().err().and_then(|error| error.silence);
             let retry = match self.decide_retry(result) {
@@ -214,8 +219,14 @@ impl<'a> Attempts<'a> {
                 tried.remote.clear();
             }
             tried.may_repeat = is_requested;
-            // The retries that `retryOn` asks for are limited by the route's `attempts` instead.
-            if !is_excused && !is_requested {
+            // No other endpoint has the state of a session. So its request moves on only if it cannot be delivered, or
+            // once its endpoint is ejected.
+            let stays = self.hash.is_some() && (retry == Retry::Elsewhere || is_path_lost || is_first_stale);
+            if stays {
+                tried.forget_last();
+            }
+            // The retries that `retryOn` asks for, and those of a session, are limited by the route's `attempts` instead.
+            if !is_excused && !is_requested && !stays {
                 remaining -= 1;
             }
         }

@@ -41,6 +41,14 @@ pub(crate) struct TriedUpstreams {
     pub(super) part_seed: Option<u64>,
 }
 
+impl TriedUpstreams {
+    /// Lets the next attempt pick the endpoint of the last one again.
+    pub(super) fn forget_last(&mut self) {
+        self.local.pop();
+        self.remote.pop();
+    }
+}
+
 /// Returns the priority of the first attempt; the same for the same hash. `None` if no endpoint is usable.
 fn choose_priority(target: &Target<'_>, priorities: &Priorities, hash: Option<u64>) -> Option<usize> {
     // The hash is inverted, so that this choice does not depend on that of the endpoint.

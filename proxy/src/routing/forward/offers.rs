@@ -33,8 +33,8 @@ pub(super) struct Offers {
     /// What the first choice is told.
     first: Offer,
     first_remarks: Remarks,
-    /// True if a hash binds the request to its endpoint, for as long as that answers at all.
-    is_of_session: bool,
+    /// True if a DestinationRule says which errors cost an endpoint its sessions.
+    has_outlier_rules: bool,
     pub(super) was_declined: bool,
     /// `None`: the request has not left its first choice.
     pub(super) declines: Option<Box<Declines>>,
@@ -54,8 +54,7 @@ impl Offers {
         let has_alternative = has_neighbour || list.spill_targets(chosen).next().is_some();
         let are_possible = may_be_offer(target, request) && (list.fails_when_full() || list.spills());
         let is_useful = are_possible && (list.fails_when_full() || has_alternative);
-        let is_of_session = matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_));
-        let first = if is_useful { tally.first_offer(list.fails_when_full(), is_of_session) } else { None };
+        let first = if is_useful { tally.first_offer(list.fails_when_full()) } else { None };
         let is_on = first.is_some();
         let (first, first_remarks) = first.unwrap_or_default();
         Self {
@@ -64,7 +63,7 @@ impl Offers {
             follows_timeout: false,
             first,
             first_remarks,
-            is_of_session,
+            has_outlier_rules: target.policy.outlier_detection.rules.is_some(),
             was_declined: false,
             declines: None,
         }
@@ -77,7 +76,7 @@ impl Offers {
         if self.is_on || !self.are_possible || !request.body.can_be_offered() {
             return;
         }
-        if let Some((first, first_remarks)) = tally.first_offer(true, self.is_of_session) {
+        if let Some((first, first_remarks)) = tally.first_offer(true) {
             *self = Self { is_on: true, first, first_remarks, declines: None, ..*self };
         }
     }
@@ -96,10 +95,13 @@ impl Offers {
     pub(super) fn add(&mut self, declined: &Declined, index: usize, priority: &Priority, duration: Duration) {
         let Declined { decline, remarks, .. } = *declined;
         self.was_declined = true;
+        let ends_session = remarks.ends_session && (!self.has_outlier_rules || decline.answers_nothing());
         match &mut self.declines {
             Some(declines) => declines.add(decline, index),
-            None if self.is_of_session && !decline.answers_nothing() => {
-                self.is_on = false;
+            None if self.first_remarks.session.is_some() && !ends_session => {
+                // An endpoint of an earlier release would decline a final offer too, so it gets the request unmarked.
+                self.is_on = remarks.session.is_some() && !self.first_remarks.is_final;
+                self.first_remarks.is_final = true;
                 return;
             }
             None => {}

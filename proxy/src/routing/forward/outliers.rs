@@ -1,10 +1,14 @@
 //! Feeds the results of attempts to outlier detection, and tells which endpoints it has ejected.
+//!
+//! An ejection moves all sessions of an endpoint. So where a service has sessions, the default detection counts the errors
+//! and timeouts of each session only once in a row. A connection that cannot be made counts every time.
 
 use std::collections::BTreeMap;
 
 use isthmus_mesh::{
+    model::{Algorithm, TrafficPolicy},
     name::ClusterName,
-    request::{outlier::RequestResult, priority::Scope},
+    request::{outlier::RequestResult, priority::Scope, remarks::Remarks},
 };
 
 use super::Target;
@@ -43,6 +47,37 @@ impl Target<'_> {
         let remote =
             remote.into_iter().map(|(cluster, usable)| self.state.remote_endpoints.ejected_count(cluster).min(usable));
         (total, ejected + remote.sum::<usize>())
+    }
+
+    /// Returns true if the service hashes at any port or subset. An ejection holds for all of them.
+    fn has_sessions(&self) -> bool {
+        let hashes = |policy: &TrafficPolicy| matches!(policy.load_balancer.algorithm, Algorithm::Hash(_));
+        let service = &self.state.service;
+        let of_subsets = service.subsets.values().filter_map(|subset| subset.policy.as_deref());
+        let mut policies = of_subsets.chain([&service.policy]);
+        policies.any(|policy| hashes(policy) || policy.ports.iter().any(|(_, of_port)| hashes(of_port)))
+    }
+
+    /// Returns false if a client that gives up must not count against its endpoint. The detection of a DestinationRule does
+    /// not tell sessions apart, so one impatient client would move them all.
+    pub(super) fn counts_aborts(&self) -> bool {
+        self.policy.outlier_detection.rules.is_none() || !self.has_sessions()
+    }
+
+    /// Records the result of a request that may have reached the application, and so may have failed by its own fault.
+    pub(super) fn observe_delivered(
+        &self,
+        stats: &EndpointStats,
+        cluster: Option<&ClusterName>,
+        result: RequestResult,
+        session: Option<u64>,
+    ) {
+        let policy = &self.policy.outlier_detection;
+        let counts_once = result != RequestResult::Success && policy.rules.is_none() && self.has_sessions();
+        // Requests without a key cannot be told apart, so they count as one session together with the new ones.
+        if !counts_once || stats.note_failed_session(session.unwrap_or(Remarks::NEW_SESSION), policy) {
+            self.observe(stats, cluster, result);
+        }
     }
 
     /// Records a result. A DestinationRule limits the ejections among all endpoints, the default those in each cluster.

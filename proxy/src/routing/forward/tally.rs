@@ -17,7 +17,7 @@ use isthmus_mesh::{
     ending::Ending,
     request::{
         admission::Declined,
-        offer::Offer,
+        offer::{Cause, Offer},
         outlier::RequestResult,
         remarks::Remarks,
         response_body::OpenBody,
@@ -51,6 +51,8 @@ pub(super) struct Tally<'a> {
     worker: &'a Worker,
     target: &'a Target<'a>,
     request: &'a OutgoingRequest,
+    /// `None`: no hash binds the request to its endpoint.
+    session: Option<u64>,
     route: RouteClass,
     began: Duration,
     last: RefCell<Option<LastAttempt>>,
@@ -80,12 +82,18 @@ struct Spill {
 }
 
 impl<'a> Tally<'a> {
-    pub(super) fn new(worker: &'a Worker, target: &'a Target<'a>, request: &'a OutgoingRequest) -> Self {
+    pub(super) fn new(
+        worker: &'a Worker,
+        target: &'a Target<'a>,
+        request: &'a OutgoingRequest,
+        session: Option<u64>,
+    ) -> Self {
         let route = target.state.experience.lock().classify(RouteClass::of(request.head.target.path_and_query()));
         Self {
             worker,
             target,
             request,
+            session,
             route,
             began: now(),
             last: RefCell::default(),
@@ -96,15 +104,19 @@ impl<'a> Tally<'a> {
     }
 
     /// Returns the offer for the first choice. `None`: none is required, and experience says that it would be in vain.
-    pub(super) fn first_offer(&self, is_required: bool, is_of_session: bool) -> Option<(Offer, Remarks)> {
-        self.may_spill.set(!is_of_session);
+    pub(super) fn first_offer(&self, is_required: bool) -> Option<(Offer, Remarks)> {
+        self.may_spill.set(true);
         let experience = self.target.state.experience.lock();
         // A long poll looks like a hang, and must not lose its session for that.
-        if is_of_session && experience.is_never_answered(self.route) {
+        if self.session.is_some() && experience.is_never_answered(self.route) {
             return None;
         }
         let should_offer = is_required || experience.should_offer(self.route, self.began, fastrand::f64());
-        should_offer.then(|| (experience.first_offer(self.route), experience.first_remarks(self.route)))
+        should_offer.then(|| {
+            let mut remarks = experience.first_remarks(self.route);
+            remarks.session = self.session;
+            (experience.first_offer(self.route), remarks)
+        })
     }
 
     /// Notes that an attempt begins. Returns the one before it.
@@ -153,7 +165,12 @@ impl<'a> Tally<'a> {
                 if !last.is_undecided && !is_excused {
                     let policy = &self.target.policy.outlier_detection;
                     let status = response.status.as_u16();
-                    self.observe(last, RequestResult::of_response(status, || grpc_status_of(response), policy));
+                    let is_delivered = sidecar_failure(response) != Some(ResponseFlag::UpstreamConnectionFailure);
+                    self.observe(
+                        last,
+                        RequestResult::of_response(status, || grpc_status_of(response), policy),
+                        is_delivered,
+                    );
                 }
                 ending.is_failure()
             }
@@ -161,7 +178,8 @@ impl<'a> Tally<'a> {
             Err(error) if error.is_stale_connection() || error.is_overflow || error.is_diverted() => return,
             Err(error) if error.path_lost || error.is_path_silent => true,
             Ok(Err(_)) | Err(_) => {
-                self.observe(last, RequestResult::NoResponse);
+                let is_delivered = !result.as_ref().is_err_and(|error| !error.is_sent);
+                self.observe(last, RequestResult::NoResponse, is_delivered);
                 true
             }
         };
@@ -189,6 +207,16 @@ impl<'a> Tally<'a> {
         }
     }
 
+    /// Notes that the request stays with its session, without having asked any other endpoint.
+    pub(super) fn stay_with_session(&self, cause: Cause) {
+        if cause == Cause::Overloaded {
+            self.return_to_first_choice();
+        } else {
+            // The endpoint judges by the offers whether it fails many sessions, so they must not be throttled as futile.
+            self.spill.take();
+        }
+    }
+
     /// Counts a request whose client has given up, or whose route's timeout has passed.
     pub(super) fn give_up(&self) {
         if self.is_counted.replace(true) {
@@ -197,7 +225,8 @@ impl<'a> Tally<'a> {
         let now = now();
         let has_waited = self.request.head.method != Method::CONNECT && !self.target.is_mirror;
         let is_overdue = has_waited && self.target.state.experience.lock().abandoned(self.route, self.wait(now), now);
-        let is_unanswered = is_overdue || self.target.expiry.is_some_and(Expiry::is_set);
+        let is_timed_out = self.target.expiry.is_some_and(Expiry::is_set);
+        let is_unanswered = is_overdue || is_timed_out;
         let last = self.last.borrow();
         if let Some(last) = &*last
             && let Some(began) = last.began
@@ -205,8 +234,9 @@ impl<'a> Tally<'a> {
             // A silent tunnel says nothing about the endpoint.
             let is_silent =
                 self.is_remote(last) && self.worker.shared.path_state(&last.cluster.cluster) >= PathState::Overdue;
-            if is_unanswered && !is_silent {
-                self.observe(last, RequestResult::NoResponse);
+            let was_connecting = self.target.details.is_some_and(|details| details.attempted_peer.borrow().is_none());
+            if is_unanswered && !is_silent && (is_timed_out || was_connecting || self.target.counts_aborts()) {
+                self.observe(last, RequestResult::NoResponse, !was_connecting);
             }
             self.record_attempt(last, is_unanswered, began);
         }
@@ -305,9 +335,13 @@ impl<'a> Tally<'a> {
         attempt.cluster.cluster != self.worker.shared.config.common.cluster
     }
 
-    fn observe(&self, attempt: &LastAttempt, result: RequestResult) {
-        if let Some(endpoint) = &attempt.endpoint {
-            self.target.observe(endpoint, self.is_remote(attempt).then_some(&attempt.cluster.cluster), result);
+    fn observe(&self, attempt: &LastAttempt, result: RequestResult, is_delivered: bool) {
+        let Some(endpoint) = &attempt.endpoint else { return };
+        let cluster = self.is_remote(attempt).then_some(&attempt.cluster.cluster);
+        if is_delivered {
+            self.target.observe_delivered(endpoint, cluster, result, self.session);
+        } else {
+            self.target.observe(endpoint, cluster, result);
         }
     }
 

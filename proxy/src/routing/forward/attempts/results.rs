@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use isthmus_mesh::request::{
     response_flag::ResponseFlag,
-    retry::{AttemptEnd, Retry},
+    retry::{AttemptEnd, Retry, is_in_policy},
 };
 
 use super::Attempts;
@@ -54,6 +54,12 @@ impl Attempts<'_> {
             }
         };
         let decision = match end {
+            // The mesh retries a 503 by itself only in order to reach another endpoint, which a session must not.
+            Some(end @ AttemptEnd::Response(_))
+                if self.hash.is_some() && !is_in_policy(target.retries, end, self.is_safe) =>
+            {
+                Err(NoRetry::NotInPolicy)
+            }
             Some(end) => self.retry_state.after(target, request, end, broken, self.is_safe),
             None => Err(NoRetry::NeverRetried),
         };

@@ -40,9 +40,8 @@ impl Attempts<'_> {
         }
         if self.offers.declines.is_none() {
             // The request belongs to a session that stays, so the same endpoint gets it again without being asked.
-            self.tally.return_to_first_choice();
-            tried.local.pop();
-            tried.remote.pop();
+            self.tally.stay_with_session(declined.decline.cause);
+            tried.forget_last();
             return ControlFlow::Continue(());
         }
         tried.declined += 1;

@@ -31,6 +31,7 @@ impl Tally<'_> {
         let is_remote = self.is_remote(&last);
         let counts_successes = self.target.policy.outlier_detection.rules.is_some();
         let worker = self.worker.number;
+        let session = self.session;
         let upload = self.target.upload.cloned();
         move |event, is_rejected| {
             if upload.as_ref().is_some_and(|upload| upload.is_complete()) {
@@ -56,7 +57,10 @@ impl Tally<'_> {
                 let hops = HopRecorder::default();
                 let target = Target::new(&state, scope, subset.as_deref(), port, &hops);
                 let result = if ending.is_failure() { RequestResult::Failure } else { RequestResult::Success };
-                target.observe(endpoint, is_remote.then_some(&last.cluster.cluster), result);
+                let is_abort = ending.is_failure() && matches!(event, BodyEvent::Abandoned { .. });
+                if !is_abort || target.counts_aborts() {
+                    target.observe_delivered(endpoint, is_remote.then_some(&last.cluster.cluster), result, session);
+                }
             }
         }
     }

@@ -1,0 +1,136 @@
+//! A session stays with its endpoint, unless that endpoint fails many different sessions.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures_util::future::join_all;
+use isthmus_mesh::ports::EXPLICIT_PROXY;
+
+use super::traffic_policies::policy;
+use crate::support::{
+    Sidecar,
+    echo::Client,
+    eventually,
+    ways::Way,
+    yaml::{YamlMesh, connect},
+};
+
+const BY_HEADER: &str = "loadBalancer: {consistentHash: {httpHeaderName: x-user}}";
+const VISITORS: usize = 30;
+
+/// Sends the request of a user, who has the same name in a header, a cookie and the query. Returns who has answered.
+async fn visit(client: &Client, user: &str, fault: &[(&str, &str)]) -> String {
+    let cookie = format!("user={user}");
+    let headers = [&[("x-user", user), ("cookie", &cookie)], fault].concat();
+    client.get(&format!("/?user={user}"), &headers).await.received().workload
+}
+
+/// Returns the endpoint of each visitor.
+async fn homes(client: &Client, fault: &[(&str, &str)]) -> Vec<String> {
+    let mut homes = vec![];
+    for visitor in 0..VISITORS {
+        homes.push(visit(client, &format!("visitor-{visitor}"), fault).await);
+    }
+    homes
+}
+
+#[tokio::test]
+async fn the_errors_of_one_session_move_neither_it_nor_any_other() {
+    let mut mesh = YamlMesh::start("").await;
+    for key in
+        ["httpHeaderName: x-user", "httpCookie: {name: user}", "httpQueryParameterName: user", "useSourceIp: true"]
+    {
+        mesh.apply(&policy("details", &format!("loadBalancer: {{consistentHash: {{{key}}}}}"))).await;
+        for client in mesh.clients("details") {
+            let home = visit(&client, "unlucky", &[]).await;
+            let before = homes(&client, &[]).await;
+            // The second pair would be retried at another endpoint if there were no session.
+            for (status, grpc_status) in [("500", "13"), ("503", "14")] {
+                for _ in 0..6 {
+                    let fault = [("x-status", status), ("x-grpc-status", grpc_status)];
+                    assert_eq!(visit(&client, "unlucky", &fault).await, home, "{key} {client:?}");
+                }
+            }
+            assert!(mesh.echo.take().iter().all(|one| one.header("x-user") != "unlucky" || one.workload == home));
+            assert_eq!(homes(&client, &[]).await, before, "{key} {client:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_client_without_cookies_moves_no_session() {
+    let mesh =
+        YamlMesh::start(&policy("details", "loadBalancer: {consistentHash: {httpCookie: {name: user, ttl: 0s}}}"))
+            .await;
+    for client in [&mesh.clients("details")[0], &mesh.clients("details")[3]] {
+        let before = homes(client, &[]).await;
+        for _ in 0..40 {
+            client.get("/", &[("x-status", "500")]).await;
+        }
+        assert_eq!(homes(client, &[]).await, before, "{client:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_aborts_of_one_session_move_no_other() {
+    let mut mesh = YamlMesh::start("").await;
+    for outliers in ["", ", outlierDetection: {consecutive5xxErrors: 1}"] {
+        mesh.apply(&policy("details", &format!("{BY_HEADER}{outliers}"))).await;
+        for client in [&mesh.clients("details")[1], &mesh.clients("details")[4]] {
+            let before = homes(client, &[]).await;
+            let impatient =
+                || tokio::time::timeout(Duration::from_secs(1), visit(client, "unlucky", &[("x-hang", "1")]));
+            assert!(join_all((0..20).map(|_| impatient())).await.iter().all(Result::is_err));
+            for _ in 0..2 {
+                assert_eq!(homes(client, &[]).await, before, "{outliers} {client:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_endpoint_that_fails_many_sessions_loses_them() {
+    let mesh = YamlMesh::start(&policy("details", BY_HEADER)).await;
+    for client in [&mesh.clients("details")[0], &mesh.clients("details")[3]] {
+        let before = homes(client, &[]).await;
+        assert_eq!(BTreeSet::from_iter(before).len(), 2);
+        let fault = [("x-status-details-v1", "500")];
+        homes(client, &fault).await;
+        assert_eq!(homes(client, &fault).await, ["details-v2"; VISITORS], "{client:?}");
+    }
+}
+
+#[tokio::test]
+async fn sessions_leave_a_failing_endpoint_although_each_proxy_has_only_one_of_them() {
+    let mesh = YamlMesh::start(&policy("details", BY_HEADER)).await;
+    let first = mesh.clients("details").remove(0);
+    let before = homes(&first, &[]).await;
+    let users = (0..VISITORS).filter(|visitor| before[*visitor] == "details-v1").take(5);
+    let mut callers = vec![];
+    for (visitor, index) in users.zip(10..) {
+        let sidecar = Sidecar::start(mesh.config(Way::SameCluster, &format!("curl-v{index}"), index));
+        let client = Client { to: sidecar.port(EXPLICIT_PROXY), ..first.clone() };
+        connect(client.to).await;
+        callers.push((format!("visitor-{visitor}"), client, sidecar));
+    }
+    eventually("all five sessions are served elsewhere", || async {
+        let mut served_by = vec![];
+        for (user, client, _) in &callers {
+            served_by.push(visit(client, user, &[("x-status-details-v1", "500")]).await);
+        }
+        if served_by == ["details-v2"; 5] { Ok(()) } else { Err(format!("{served_by:?}")) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_outlier_detection_of_a_rule_counts_the_errors_of_one_session() {
+    let outliers = "outlierDetection: {consecutive5xxErrors: 5, baseEjectionTime: 1h}";
+    let mesh = YamlMesh::start(&policy("details", &format!("{BY_HEADER}, {outliers}"))).await;
+    for client in [&mesh.clients("details")[0], &mesh.clients("details")[3]] {
+        let home = visit(client, "unlucky", &[]).await;
+        for _ in 0..5 {
+            assert_eq!(visit(client, "unlucky", &[("x-status", "503")]).await, home);
+        }
+        assert!(!homes(client, &[]).await.contains(&home), "{client:?}");
+    }
+}
