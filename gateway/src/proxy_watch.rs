@@ -83,10 +83,9 @@ mod tests {
             // Its answer is on the way.
             (100_000, Some(1), false),
         ] {
-            let activity = Activity {
-                since_heard: Duration::from_millis(heard),
-                since_retransmission: retransmitted.map(Duration::from_millis),
-            };
+            let mut activity = Activity::default();
+            activity.since_heard = Duration::from_millis(heard);
+            activity.since_retransmission = retransmitted.map(Duration::from_millis);
             assert_eq!(has_vanished(activity, MAX_SILENCE), expected, "{activity:?}");
         }
     }

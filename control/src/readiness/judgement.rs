@@ -23,6 +23,8 @@ use crate::reconciler::RehearsalInputs;
 
 /// The findings that the needs of one cluster may cause. So a cluster that lies crowds out no other.
 const MAX_FINDINGS_OF_SOURCE: usize = 1000;
+/// The findings that a namespace may have beyond that limit, so that the faults of one team leave the others checked.
+const RESERVE_OF_NAMESPACE: usize = 50;
 /// The number of gaps in the memory of calls that the summary names.
 const MAX_GAPS: usize = 8;
 
@@ -77,12 +79,31 @@ impl Judgement {
     }
 }
 
+/// The findings that the needs of one cluster have caused.
+#[derive(Default)]
+struct FindingCounts {
+    total: usize,
+    by_namespace: BTreeMap<String, usize>,
+}
+
+impl FindingCounts {
+    fn add(&mut self, namespace: &str, count: usize) {
+        self.total += count;
+        *self.by_namespace.entry(namespace.to_owned()).or_default() += count;
+    }
+
+    fn is_full(&self, namespace: &str) -> bool {
+        let has_used_reserve = self.by_namespace.get(namespace).is_some_and(|count| *count >= RESERVE_OF_NAMESPACE);
+        self.total >= MAX_FINDINGS_OF_SOURCE && has_used_reserve
+    }
+}
+
 struct Pass<'a> {
     selection: Selection<'a>,
     configuration: &'a Configuration,
     /// The queries to several clusters share one copy of a question.
     questions: BTreeSet<Arc<Question>>,
-    findings_by_source: BTreeMap<ClusterName, usize>,
+    findings_by_source: BTreeMap<ClusterName, FindingCounts>,
     result: Judgement,
 }
 
@@ -116,7 +137,7 @@ impl Pass<'_> {
         let query = Query::Needs(service.clone());
         let content = peer.content(&query);
         self.result.queries.entry(source.clone()).or_default().insert(query);
-        let is_full = self.findings_by_source.get(source).is_some_and(|count| *count >= MAX_FINDINGS_OF_SOURCE);
+        let is_full = self.findings_by_source.get(source).is_some_and(|counts| counts.is_full(service.namespace()));
         if let Some(gap) = Gap::of(peer, content).or(is_full.then_some(Gap::TooManyFindings)) {
             let subject = format!("{local} does not know whether it could stand in for {source}");
             let mut finding = gap.finding(&subject, service, local, source);
@@ -130,7 +151,7 @@ impl Pass<'_> {
         let calls = rehearsal.calls;
         self.result.dependencies.entry(service.clone()).or_default().extend(rehearsal.dependencies.iter().cloned());
         let findings = self.conclude(rehearsal, Some(source));
-        *self.findings_by_source.entry(source.clone()).or_default() += findings.len();
+        self.findings_by_source.entry(source.clone()).or_default().add(service.namespace(), findings.len());
         self.result.findings.extend(findings.into_iter().map(|finding| attribute(finding, source)));
         calls
     }
@@ -201,4 +222,19 @@ fn attribute(mut finding: Finding, source: &ClusterName) -> Finding {
         finding.text = format!("{} ({basis} {source})", finding.text);
     }
     finding
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_findings_of_one_namespace_leave_another_checked() {
+        let mut counts = FindingCounts::default();
+        counts.add("blogs", MAX_FINDINGS_OF_SOURCE);
+        counts.add("shop", 1);
+        assert!(counts.is_full("blogs") && !counts.is_full("shop"));
+        counts.add("shop", RESERVE_OF_NAMESPACE);
+        assert!(counts.is_full("shop"));
+    }
 }

@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use isthmus_mesh::{failover::steering::traffic_split, model::ClusterHealth, name::ClusterName, statement::Content};
+use isthmus_mesh::{
+    failover::steering::traffic_split, internal::fair_share, model::ClusterHealth, name::ClusterName,
+    statement::Content,
+};
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
 use tokio::sync::{Mutex, oneshot};
 
@@ -106,13 +109,16 @@ impl Reconciler {
             rates.push((&export.service, self.failover.demand.of_importers(&export.service, counts)));
         }
         rates.sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        fair_share::interleave(&mut rates, |(service, _)| service.namespace());
         for (service, rate) in rates.into_iter().take(MAX_SERVICES) {
             gauges.set(&catalog::DEMAND_REQUESTS_PER_SECOND, &[&service.to_string()], rate);
         }
     }
 
     fn add_service_gauges(&self, gauges: &mut Gauges) {
-        let (mut normal, mut failed_over, mut unavailable) = (0, 0, 0);
+        let mut normal = 0;
+        let mut failed_over = vec![];
+        let mut unavailable = 0;
         for (service, failover) in self.compiled.failover_by_service.iter() {
             let tiers = self.failover.steering.tiers(service);
             let preferred = tiers.iter().find(|tier| tier.clusters.iter().any(|one| one.cluster.total > 0));
@@ -123,17 +129,18 @@ impl Reconciler {
             let spilled = self.spilled(service).into_iter().flatten().map(|(name, part)| (name.as_str(), part));
             let moved: f64 = steered.chain(spilled).filter(|(name, _)| !is_preferred(name)).map(|(_, part)| part).sum();
             if moved > 0.0 {
-                failed_over += 1;
-                if failed_over <= MAX_SERVICES {
-                    gauges.set(&catalog::FAILOVER_RATIO, &[&service.to_string()], moved.min(1.0));
-                }
+                failed_over.push((service, moved));
             } else if split.values().any(|part| *part > 0.0) {
                 normal += 1;
             } else {
                 unavailable += 1;
             }
         }
-        for (state, count) in [("normal", normal), ("failed_over", failed_over), ("unavailable", unavailable)] {
+        fair_share::interleave(&mut failed_over, |(service, _)| service.namespace());
+        for (service, moved) in failed_over.iter().take(MAX_SERVICES) {
+            gauges.set(&catalog::FAILOVER_RATIO, &[&service.to_string()], moved.min(1.0));
+        }
+        for (state, count) in [("normal", normal), ("failed_over", failed_over.len()), ("unavailable", unavailable)] {
             gauges.set(&catalog::SERVICES, &[state], count as f64);
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use isthmus_mesh::internal::fair_share::{self, namespace_in};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -108,6 +109,8 @@ impl Budgets {
         }
         let (mut old, seconds) = (std::mem::take(&mut self.histories), Resolution::Fine.step_ms() as f64 / 1000.0);
         self.objectives.clear();
+        let mut targets: Vec<_> = targets.into_iter().collect();
+        fair_share::interleave(&mut targets, |(service, _)| namespace_in(service));
         for (service, targets) in targets.into_iter().take(MAX_SERVICES) {
             let rate = rates.services.get(service).map(|load| load.rate.clone()).unwrap_or_default();
             for target in targets {
@@ -160,6 +163,18 @@ mod tests {
         }
         let rates = |one: &Objective| one.burn_rates.iter().map(|burn| burn.rate.unwrap().round()).collect();
         budgets.objectives["shop/cart"].iter().map(rates).collect()
+    }
+
+    #[test]
+    fn a_namespace_with_too_many_objectives_leaves_those_of_others_measured() {
+        let objectives = || [Target { percent: 99.0, threshold_ms: None }].into();
+        let names = (0..MAX_SERVICES).map(|index| format!("blogs/b{index}")).chain(["shop/cart".to_owned()]);
+        let entries: Vec<_> =
+            names.map(|service| Entry { service, objectives: objectives(), ..Entry::default() }).collect();
+        let mut budgets = Budgets::default();
+        budgets.record(entries.iter(), true, &Rates::default(), MINUTE_MS);
+        assert_eq!(budgets.objectives.len(), MAX_SERVICES);
+        assert!(budgets.objectives.contains_key("shop/cart"));
     }
 
     #[test]

@@ -12,7 +12,8 @@ use std::{
 use libc::{IPPROTO_TCP, TCP_INFO, socklen_t, tcp_info};
 
 /// What has last happened on a connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
 pub struct Activity {
     /// The time since the peer's last data or acknowledgement.
     pub since_heard: Duration,

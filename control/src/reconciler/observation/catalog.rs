@@ -9,6 +9,7 @@ use std::{
 use isthmus_config::compile::{FailoverByService, ServiceFailover};
 use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traffic};
 use isthmus_mesh::{
+    internal::fair_share,
     model::{Drained, Resource},
     name::{ClusterName, ServiceName},
     statement::{Consumers, Content, export_key},
@@ -129,6 +130,9 @@ impl Reconciler {
             used.iter().filter_map(|&name| Some((name, failover_by_service.get(name)?))).collect();
         services
             .sort_by_cached_key(|&(name, _)| (!called_at.contains_key(name), !is_local(name), !defined.contains(name)));
+        if services.len() > MAX_SERVICES {
+            fair_share::interleave(&mut services, |(name, _)| name.namespace());
+        }
         let omitted = services.iter().skip(MAX_SERVICES).filter(|(name, _)| is_local(name)).count() as u64;
         let unused = failover_by_service.iter().filter(|(name, _)| !used.contains(name));
         let is_member = |name: &&ClusterName| {

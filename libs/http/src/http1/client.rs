@@ -283,7 +283,7 @@ struct ResponseBody<P: 'static> {
     exchange: Option<Exchange>,
 }
 
-impl<P> ResponseBody<P> {
+impl<P: 'static> ResponseBody<P> {
     fn finish(mut self) {
         self.release();
     }

@@ -178,7 +178,7 @@ pub struct Connection<P> {
     idle_since: Option<Instant>,
 }
 
-impl<P> Connection<P> {
+impl<P: 'static> Connection<P> {
     /// Keeps the connection from returning to its pool.
     pub fn close_after_response(&mut self) {
         self.pool = Weak::new();
