@@ -253,7 +253,7 @@ mod tests {
             labels: Arc::default(),
         };
         assert!(state.reaches(&cart, HostScope::Cluster));
-        state.dead_endpoints = Arc::new(find_dead(&state.snapshot).await);
+        state.dead_endpoints = Arc::new(find_dead(&state.snapshot, &Default::default()).await);
         state.reaches(&cart, HostScope::Cluster)
     }
 

@@ -7,10 +7,8 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use isthmus_mesh::model::EndpointState;
-use tokio::{
-    net::TcpStream,
-    time::{sleep, timeout},
-};
+use isthmus_runtime::network::Network;
+use tokio::time::{sleep, timeout};
 
 use crate::{snapshot::Snapshot, worker::Shared};
 
@@ -24,7 +22,7 @@ const CONCURRENCY: usize = 64;
 /// Keeps [`Shared::dead_endpoints`] up to date until the drain.
 pub(crate) async fn run(shared: Arc<Shared>) {
     while shared.drain.unless_draining(sleep(INTERVAL)).await.is_some() {
-        let dead = find_dead(&shared.snapshot.load_full()).await;
+        let dead = find_dead(&shared.snapshot.load_full(), shared.network()).await;
         // A new allocation makes the ingress survey its hosts again.
         if dead != **shared.dead_endpoints.load() {
             tracing::info!(count = dead.len(), "the unknown endpoints that accept no connection have changed");
@@ -34,18 +32,18 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 }
 
 /// Returns the unknown endpoints that accept no connection. A check of a host counts as a call of its services.
-pub(super) async fn find_dead(snapshot: &Snapshot) -> BTreeSet<SocketAddr> {
+pub(super) async fn find_dead(snapshot: &Snapshot, network: &Network) -> BTreeSet<SocketAddr> {
     let mut unknown = BTreeSet::new();
     for service in snapshot.called_services() {
         let endpoints = service.endpoints.local.iter().filter(|endpoint| endpoint.state == EndpointState::Unknown);
         unknown.extend(endpoints.map(|endpoint| endpoint.address));
     }
-    let probes = stream::iter(unknown).map(probe).buffer_unordered(CONCURRENCY);
+    let probes = stream::iter(unknown).map(|address| probe(network, address)).buffer_unordered(CONCURRENCY);
     probes.filter_map(std::future::ready).collect().await
 }
 
 /// Returns the address unless it accepts a connection.
-async fn probe(address: SocketAddr) -> Option<SocketAddr> {
-    let accepts = matches!(timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)));
+async fn probe(network: &Network, address: SocketAddr) -> Option<SocketAddr> {
+    let accepts = matches!(timeout(PROBE_TIMEOUT, network.connect(address)).await, Ok(Ok(_)));
     (!accepts).then_some(address)
 }

@@ -146,5 +146,6 @@ fn global_service_is_answered_by_a_remote_cluster() {
     // For the other sidecar the service is not global: only its clusterset name reaches the remote cluster.
     let clusterset_name = "http://far.bookinfo.svc.clusterset.local:9080/";
     eventually("the remote cluster responds", || check_client("local", local.get(clusterset_name)));
-    assert!(local.run((0, 0), &["curl", "-s", "--max-time", "2", local_name]).stdout.is_empty());
+    let refusal = local.run((0, 0), &["curl", "-s", "--max-time", "2", local_name]).stdout;
+    assert!(refusal.ends_with(b"(UH)\n"), "{}", String::from_utf8_lossy(&refusal));
 }

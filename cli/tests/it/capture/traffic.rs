@@ -5,7 +5,10 @@ use std::{
     process::Stdio,
 };
 
-use isthmus_mesh::statement::Protocol;
+use isthmus_mesh::{
+    model::{Reach, Resource},
+    statement::Protocol,
+};
 
 use crate::capture::{
     mesh::{Mesh, ServicePort, ServiceResources, Sidecar},
@@ -48,10 +51,22 @@ impl TestSetup {
         network.add_service_address("10.96.0.9:80", "198.51.100.9:80");
         network.add_service_address("[fd96::9]:80", "[fd72::9]:80");
         let mesh = Mesh::new(&network);
+        let mut plain = mesh.service(
+            "plain",
+            302,
+            &["10.96.0.9", "fd96::9"],
+            &[("http", 80, 80, Protocol::Http)],
+            &[("out", OUTSIDE)],
+        );
+        for resource in &mut plain {
+            if let Resource::Endpoints(endpoints) = resource {
+                endpoints.local[0].reach = Reach::Address;
+            }
+        }
         let services: Vec<ServiceResources> = vec![
             mesh.service("details", 300, &["10.96.0.7", "fd96::7"], &PORTS, &[("details", DETAILS)]),
             mesh.service("curl", 301, &["10.96.0.8", "fd96::8"], &PORTS, &[("curl", CURL)]),
-            mesh.service("plain", 302, &["10.96.0.9", "fd96::9"], &[("http", 80, 80, Protocol::Http)], &[]),
+            plain,
         ];
         let mut sidecars = vec![];
         for (pod, name, address) in [(&curl, "curl", CURL), (&details, "details", DETAILS)] {
@@ -153,7 +168,7 @@ fn destinations_outside_the_mesh_are_passed_through(setup: &TestSetup) {
     {
         assert!(setup.get(url).starts_with(&format!("out for anonymous at {from} ")), "{url}");
     }
-    // A service of the cluster without endpoints in the mesh.
+    // A service of the cluster whose pod has no sidecar.
     assert!(setup.get("http://10.96.0.9/").starts_with(&format!("out for anonymous at {CURL} ")));
     assert!(setup.get("http://[fd96::9]/").starts_with("out for anonymous at fd71::11 "));
     let response = setup.curl.get("http://198.51.100.9:81/").unwrap_err();
