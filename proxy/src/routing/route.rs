@@ -90,7 +90,7 @@ impl<'a> SelectedRoute<'a> {
         called: Option<Called<'a>>,
         head: &RequestHead,
     ) -> Self {
-        Self::select(worker, routing, called, head, fastrand::u64(..))
+        Self::select(worker, routing, called, head, None)
     }
 
     /// Does the same for the request of a client. Once that has logged in on its connection, it keeps its destination.
@@ -100,8 +100,7 @@ impl<'a> SelectedRoute<'a> {
         called: Option<Called<'a>>,
         request: &Request,
     ) -> Self {
-        let seed = Login::of(&request.head, &request.exchange).and_then(Login::seed);
-        Self::select(worker, routing, called, &request.head, seed.unwrap_or_else(|| fastrand::u64(..)))
+        Self::select(worker, routing, called, &request.head, Login::of(&request.head, &request.exchange))
     }
 
     fn select(
@@ -109,7 +108,7 @@ impl<'a> SelectedRoute<'a> {
         routing: Routing<'a>,
         called: Option<Called<'a>>,
         head: &RequestHead,
-        random: u64,
+        login: Option<Login<'_>>,
     ) -> Self {
         let Routing { tables, port, scheme, .. } = routing;
         let mut cors = cors::Decision::default();
@@ -128,7 +127,10 @@ impl<'a> SelectedRoute<'a> {
             matched = Some((found, table));
             break;
         }
-        let to = matched.and_then(|(matched, _)| pick_destination(&matched.route.destinations, random));
+        let to = matched.and_then(|(matched, _)| match login {
+            Some(login) => login.pick_destination(&matched.route.destinations),
+            None => pick_destination(&matched.route.destinations, fastrand::u64(..)),
+        });
         let not_found = |detail| Err((ResponseFlag::NoRouteFound, detail));
         let destination = match (to, matched, called) {
             (Some(to), ..) => Destination::resolve(worker, to, called, port),

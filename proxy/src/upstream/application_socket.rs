@@ -40,6 +40,10 @@ async fn send(path: &Path, message: u32) -> io::Result<Connection> {
         match Connection::connect(path) {
             // A Unix socket gives no event when its queue has room again.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => tokio::time::sleep(RETRY_INTERVAL).await,
+            // The socket is deleted when the program has ended.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
             connected => break connected?,
         }
     };

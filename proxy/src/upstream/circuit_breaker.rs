@@ -23,6 +23,10 @@ pub(crate) struct Overflow {
 }
 
 impl Overflow {
+    pub(crate) fn of_connections(limit: Option<u32>) -> Self {
+        Self { field: "maxConnections", limit: limit.unwrap_or_default() }
+    }
+
     /// Returns the text for a limit of the connections to the application, which a Sidecar object may have set too.
     pub(crate) fn describe_inbound(&self) -> String {
         let Self { field, limit } = self;
@@ -80,8 +84,7 @@ impl CircuitBreaker {
     /// Admits a TCP connection.
     pub(crate) fn admit_connection(&self) -> Result<Option<OwnedSemaphorePermit>, Overflow> {
         let permit = self.connections.clone().map(Semaphore::try_acquire_owned).transpose();
-        permit
-            .map_err(|_| Overflow { field: "maxConnections", limit: self.settings.max_connections.unwrap_or_default() })
+        permit.map_err(|_| Overflow::of_connections(self.settings.max_connections))
     }
 
     /// Admits a request. One that needs a connection for itself waits for it, in the order of arrival.

@@ -155,7 +155,8 @@ impl RemotePoolLookup<'_> {
         login: Login<'_>,
         is_allowed: &dyn Fn(&Rc<RemoteConnection>) -> bool,
     ) -> Result<Rc<RemoteConnection>, ConnectError> {
-        let key = self.key(Protocol::Http1);
+        // A change of the DestinationRule must not end the login.
+        let key = RemotePoolKey { settings: None, is_hashed: false, ..self.key(Protocol::Http1) };
         let can_continue = |connection: &Rc<RemoteConnection>| {
             let has_failed = self.tried.remote.iter().any(|stats| connection.leads_to(stats));
             !has_failed

@@ -17,6 +17,8 @@ pub(super) enum NoRetry {
     /// No policy retries this error: the client has left, or a limit of this proxy refused the attempt.
     NeverRetried,
     NotInPolicy,
+    /// The client has logged in on its connection, and the application has responded.
+    Login,
     BodyNotKept,
     ClientHalfClosed,
     /// The request has used its free attempts as well as its route's retries.
@@ -99,6 +101,7 @@ fn reason_of(decision: Result<Retry, NoRetry>) -> &'static str {
         Ok(Retry::Requested) => "retryOn names this result",
         Err(NoRetry::NeverRetried) => "the client has left, or a limit of this proxy refused the attempt",
         Err(NoRetry::NotInPolicy) => "no rule retries this result",
+        Err(NoRetry::Login) => "the client has logged in on its connection",
         Err(NoRetry::BodyNotKept) => "the body of the request was not kept in full",
         Err(NoRetry::ClientHalfClosed) => "the client has closed its half of the connection",
         Err(NoRetry::TooManyAttempts) => "the request has reached the limit of all attempts",

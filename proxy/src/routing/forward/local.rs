@@ -126,7 +126,7 @@ async fn send_http1(
         None => {
             let connecting = Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone());
             // It is boxed, so that requests on open connections reserve no room for it.
-            let opening = Box::pin(async { checkout.open(pin!(connecting.connect(InnerProtocol::Http1))).await });
+            let opening = Box::pin(async { checkout.open(None, pin!(connecting.connect(InnerProtocol::Http1))).await });
             target.pending(head, opening).await?.map_err(|error| AttemptError::not_connected(error.into()))?
         }
     };
@@ -153,10 +153,12 @@ pub(super) fn endpoint_of_login(
         endpoint
             .is_some_and(|endpoint| login.has_local(|key| key.leads_to(endpoint.address, &target.state.service.name)))
     };
+    // The default outlier detection may have ejected the endpoint for the errors of this very user.
+    let is_excluded = |index: usize| target.policy.outlier_detection.rules.is_some() && target.is_ejected(index);
     priority
         .endpoints
         .iter()
         .copied()
         .filter(has_login)
-        .find(|index| !tried.local.contains(index) && !target.is_ejected(*index))
+        .find(|index| !tried.local.contains(index) && !is_excluded(*index))
 }

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     upstream::{
+        circuit_breaker::Overflow,
         dial::Dial,
         failure::describe,
         inner_protocol::InnerProtocol,
@@ -111,8 +112,15 @@ async fn send_http1(
         Some(connection) => connection,
         None => {
             // It is boxed, so that requests on open connections reserve no room for it.
-            let opening = Box::pin(async { checkout.open(pin!(to.connect(worker, InnerProtocol::Http1))).await });
-            opening.await.map_err(AttemptError::not_connected)?
+            let opening = Box::pin(async {
+                // Idle connections count too, because the limit is for servers that refuse further connections.
+                let limit = to.settings.as_ref().and_then(|settings| settings.max_connections);
+                let reserved = tokio::time::timeout(CONNECT_TIMEOUT, checkout.reserve(limit)).await;
+                let slot = reserved.map_err(|_| AttemptError::inbound_overflow(Overflow::of_connections(limit)))?;
+                let opened = checkout.open(slot, pin!(to.connect(worker, InnerProtocol::Http1))).await;
+                opened.map_err(AttemptError::not_connected)
+            });
+            opening.await?
         }
     };
     let peer = Rc::clone(&connection.peer);

@@ -19,7 +19,10 @@ use super::{
 use crate::{
     clock::now,
     protocol::mesh_headers::RESPONSE_FLAGS,
-    upstream::circuit_breaker::{CircuitBreaker, Counted},
+    upstream::{
+        circuit_breaker::{CircuitBreaker, Counted},
+        pool::Login,
+    },
 };
 
 /// Attempts of one request beyond its route's retries, including those that sent nothing.
@@ -64,6 +67,10 @@ impl RetryState {
         self.may_be_delivered |= end != AttemptEnd::Undelivered;
         let retries = target.retries;
         let retry = retry::decide(retries, end, is_safe).ok_or(NoRetry::NotInPolicy)?;
+        // The response still occupies the connection of the login, and on any other one the server would answer 401.
+        if matches!(end, AttemptEnd::Response(_)) && Login::concerns(&request.head, &request.exchange) {
+            return Err(NoRetry::Login);
+        }
         if !request.body.reserve() {
             return Err(NoRetry::BodyNotKept);
         }

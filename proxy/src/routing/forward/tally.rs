@@ -162,7 +162,10 @@ impl<'a> Tally<'a> {
                 last.is_undecided = ending == Ending::Success && may_fail_later(response);
                 let declines_by_itself = result.as_ref().is_ok_and(|outcome| self.declines_by_itself(outcome));
                 let is_excused = ending == Ending::Error && declines_by_itself && !blames(self.target.state, last);
-                if !last.is_undecided && !is_excused {
+                // A full inbound pool does not show that the pod is broken, and one client can fill it.
+                let is_pool_full = self.target.policy.outlier_detection.rules.is_none()
+                    && sidecar_failure(response) == Some(ResponseFlag::UpstreamOverflow);
+                if !last.is_undecided && !is_excused && !is_pool_full {
                     let policy = &self.target.policy.outlier_detection;
                     let status = response.status.as_u16();
                     let is_delivered = sidecar_failure(response) != Some(ResponseFlag::UpstreamConnectionFailure);

@@ -40,6 +40,26 @@ pub(crate) struct AcceptQueue {
     length: AtomicUsize,
     next_number: AtomicU64,
     asked: Notify,
+    /// The number of open connections to the server.
+    open: AtomicUsize,
+    closed: Notify,
+}
+
+/// Whether a request on a new connection was answered only after another connection had given way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Given,
+    NotNeeded,
+}
+
+/// Counts an open connection until it is dropped.
+pub(crate) struct Slot(Arc<AcceptQueue>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.open.fetch_sub(1, Ordering::SeqCst);
+        self.0.closed.notify_waiters();
+    }
 }
 
 impl AcceptQueue {
@@ -56,24 +76,39 @@ impl AcceptQueue {
             length: AtomicUsize::new(0),
             next_number: AtomicU64::new(0),
             asked: Notify::new(),
+            open: AtomicUsize::new(0),
+            closed: Notify::new(),
         });
         queues.insert(key, Arc::downgrade(&queue));
         queue
     }
 
     /// Waits for a step on a new connection, and asks for room once `patience` has passed.
-    pub(crate) async fn wait<T>(&self, patience: Duration, mut step: Pin<&mut dyn Future<Output = T>>) -> T {
+    pub(super) async fn wait<T>(&self, patience: Duration, mut step: Pin<&mut dyn Future<Output = T>>) -> (T, Room) {
         if let Ok(output) = timeout(patience, &mut step).await {
-            return output;
+            return (output, Room::NotNeeded);
         }
         let first = self.ask();
         if let Ok(output) = timeout(patience.saturating_mul(4).max(MIN_SECOND_WAIT), &mut step).await {
-            return output;
+            return (output, first.room());
         }
         // If slow requests asked without end, each new connection would close several others, and none would be reused.
         drop(first);
-        let _second = self.ask();
-        step.await
+        let second = self.ask();
+        (step.await, second.room())
+    }
+
+    /// Counts a connection to the server. If `limit` of them are open, it first waits until one has given way.
+    pub(super) async fn reserve(self: &Arc<Self>, limit: usize) -> Slot {
+        loop {
+            let closed = self.closed.notified();
+            let add_one = |open| (open < limit).then_some(open + 1);
+            if self.open.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add_one).is_ok() {
+                return Slot(Arc::clone(self));
+            }
+            let _asking = self.ask();
+            closed.await;
+        }
     }
 
     /// Asks for room until the result is dropped, or until a connection has given way.
@@ -129,6 +164,12 @@ pub(crate) struct Asking<'a> {
     number: u64,
 }
 
+impl Asking<'_> {
+    fn room(&self) -> Room {
+        if self.queue.waiting.lock().contains(&self.number) { Room::NotNeeded } else { Room::Given }
+    }
+}
+
 impl Drop for Asking<'_> {
     fn drop(&mut self) {
         self.queue.change(|waiting| waiting.remove(&self.number));
@@ -163,5 +204,15 @@ mod tests {
             advance(PATIENCE).await;
         }
         assert_eq!(closed, 2);
+    }
+
+    #[tokio::test]
+    async fn a_connection_beyond_the_limit_waits_until_another_one_has_given_way() {
+        let queue = AcceptQueue::of(3);
+        let first = queue.reserve(usize::MAX).await;
+        let mut second = pin!(queue.reserve(1));
+        assert!(poll!(&mut second).is_pending() && queue.take_request());
+        drop(first);
+        assert!(poll!(&mut second).is_ready());
     }
 }

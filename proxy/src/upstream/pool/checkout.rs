@@ -11,6 +11,7 @@ use isthmus_http::{Body, Exchange, RequestHead, Response, SendError, http1};
 use isthmus_mesh::{model::ConnectionPool, request::response_flag::is_safe};
 
 use super::{
+    accept_queue::Slot,
     key::PoolKey,
     login::{Dedicated, Login},
     peer::{Connected, Peer},
@@ -50,6 +51,8 @@ impl<'a> Checkout<'a> {
                 Some(_) => Dedicated::to_server(Box::new(|| ())),
                 None => Dedicated::default(),
             };
+            // A change of the `connectionPool` must not end the login.
+            let key = key.with_settings(None);
             let connection = login.take_local(&key).unwrap_or_else(empty);
             Box::new(Own { login, key, connection })
         });
@@ -70,15 +73,23 @@ impl<'a> Checkout<'a> {
         idle.find(|connection| !connection.peer.usage.is_spent(settings, false))
     }
 
-    /// Waits for a new connection.
+    /// Waits until fewer than `limit` connections to the server are open, in all pools and threads.
+    pub(crate) async fn reserve(&self, limit: Option<u32>) -> Option<Slot> {
+        let limit = limit.map_or(usize::MAX, |limit| limit as usize);
+        Some(self.pool.accept_queue.as_ref()?.reserve(limit).await)
+    }
+
+    /// Waits for a new connection, which keeps the slot.
     pub(crate) async fn open<E>(
         &self,
+        slot: Option<Slot>,
         connecting: Pin<&mut dyn Future<Output = Result<Connected, E>>>,
     ) -> Result<Http1Connection, E> {
-        let (stream, peer) = match &self.pool.accept_queue {
-            Some(queue) => queue.wait(CONNECT_PATIENCE, connecting).await?,
+        let (stream, mut peer) = match &self.pool.accept_queue {
+            Some(queue) => queue.wait(CONNECT_PATIENCE, connecting).await.0?,
             None => connecting.await?,
         };
+        peer.slot = slot;
         let closes_in_order = peer.speaks_http1_v3;
         let pool = self.own.as_ref().map_or(&self.pool.idle, |own| &own.connection);
         let mut connection = pool.connection(stream, Rc::new(peer));
@@ -106,10 +117,15 @@ impl<'a> Checkout<'a> {
             None => sending.await?,
             Some(queue) => {
                 let began = now();
-                // It is boxed, so that requests on open connections reserve no room for the timers.
-                let response =
-                    if is_new { Box::pin(queue.wait(self.pool.patience(), sending)).await? } else { sending.await? };
-                self.pool.record_latency(now().saturating_sub(began), is_new);
+                let (sent, room) = if is_new {
+                    // It is boxed, so that requests on open connections reserve no room for the timers.
+                    let (sent, room) = Box::pin(queue.wait(self.pool.patience(), sending)).await;
+                    (sent, Some(room))
+                } else {
+                    (sending.await, None)
+                };
+                let response = sent?;
+                self.pool.record_latency(now().saturating_sub(began), room);
                 response
             }
         };

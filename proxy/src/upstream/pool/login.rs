@@ -14,6 +14,7 @@ use std::{
 };
 
 use isthmus_http::{Exchange, RequestHead, StatusCode, http1};
+use isthmus_mesh::{model::WeightedDestination, name::ServiceName, request::route::pick_destination};
 
 use super::{
     key::PoolKey,
@@ -35,6 +36,8 @@ struct State {
     /// True once a client that has the connection to itself has sent credentials.
     has_login: Cell<bool>,
     seed: u64,
+    /// The services and subsets to which weighted routes have led.
+    destinations: RefCell<VecDeque<(ServiceName, Option<String>)>>,
     local: RefCell<VecDeque<(PoolKey, Dedicated)>>,
     remote: RefCell<VecDeque<(RemotePoolKey, Rc<RemoteConnection>)>>,
 }
@@ -44,6 +47,7 @@ impl Default for State {
         Self {
             has_login: Cell::new(false),
             seed: fastrand::u64(..),
+            destinations: RefCell::default(),
             local: RefCell::default(),
             remote: RefCell::default(),
         }
@@ -79,9 +83,25 @@ impl<'a> Login<'a> {
         Some(Self { state, is_shared })
     }
 
-    /// Returns what takes the place of chance in routing, so that the requests of a login keep their way.
+    /// Returns what takes the place of chance in the choice of a cluster, so that the requests of a login keep their way.
     pub(crate) fn seed(self) -> Option<u64> {
         self.state.filter(|_| !self.is_shared).map(|state| state.seed)
+    }
+
+    /// Picks a destination of a route. It is the one of the login's earlier requests for as long as that has any weight.
+    pub(crate) fn pick_destination(self, all: &[WeightedDestination]) -> Option<&WeightedDestination> {
+        let Some(state) = self.state.filter(|_| !self.is_shared) else {
+            return pick_destination(all, fastrand::u64(..));
+        };
+        let is_known = |to: &&WeightedDestination| {
+            state.destinations.borrow().iter().any(|(service, subset)| *service == to.service && *subset == to.subset)
+        };
+        if let Some(known) = all.iter().filter(|to| to.weight > 0).find(is_known) {
+            return Some(known);
+        }
+        let picked = pick_destination(all, fastrand::u64(..))?;
+        keep(&state.destinations, picked.service.clone(), picked.subset.clone());
+        Some(picked)
     }
 
     /// Returns true if there is a dedicated connection whose key passes this test.

@@ -8,6 +8,7 @@ use isthmus_wire::tunnel::Metadata;
 use prost::Message;
 use rustls::CommonState;
 
+use super::accept_queue::Slot;
 use crate::{
     telemetry::{PeerLabels, details::Upstream},
     upstream::{
@@ -31,6 +32,8 @@ pub(crate) struct Peer {
     /// The connection, if the peer is a server.
     pub(crate) upstream: Option<Rc<Upstream>>,
     pub(crate) usage: Usage,
+    /// Counts the connection, if the peer is a server without a sidecar.
+    pub(super) slot: Option<Slot>,
     /// True if it is a proxy that makes and declines offers.
     pub(crate) knows_offers: bool,
     /// True if it is a proxy that dedicates a connection to a login, and closes an idle connection in order.
@@ -54,6 +57,7 @@ impl Peer {
             assumed_labels,
             upstream,
             usage,
+            slot: None,
             knows_offers: false,
             speaks_http1_v3: false,
             passes_bytes: false,

@@ -10,10 +10,16 @@ use std::{
 use isthmus_http::{http1, task};
 use tokio::task::JoinHandle;
 
-use super::{accept_queue::AcceptQueue, key::PoolKey, peer::Peer};
+use super::{
+    accept_queue::{AcceptQueue, Room},
+    key::PoolKey,
+    peer::Peer,
+};
 
 /// How much longer than usual a request on a new connection may take before it counts as waiting for a worker.
 const TOLERANCE: Duration = Duration::from_millis(2);
+/// Lets the usual latency grow from nearly nothing.
+const MIN_STEP: Duration = Duration::from_micros(250);
 /// Idle connections are looked at this often within the `idleTimeout` of a `connectionPool`.
 const CHECKS_PER_TIMEOUT: u32 = 4;
 /// The shortest time between two such looks.
@@ -64,15 +70,22 @@ impl SharedPool {
         self.latency.get().unwrap_or_default() + TOLERANCE
     }
 
-    /// Moves the usual latency a step towards that of a response.
-    pub(super) fn record_latency(&self, latency: Duration, is_on_new_connection: bool) {
-        let Some(usual) = self.latency.get() else { return self.latency.set(Some(latency)) };
-        // Such a time may include a wait in the accept queue.
-        if is_on_new_connection && latency > self.patience() {
-            return;
-        }
-        self.latency.set(Some(latency.clamp(usual * 3 / 4, usual * 4 / 3 + TOLERANCE / 16)));
+    /// Moves the usual latency a step towards that of a response. `room` is `None` on a reused connection.
+    pub(super) fn record_latency(&self, latency: Duration, room: Option<Room>) {
+        self.latency.set(Some(self.latency.get().map_or(latency, |usual| next_latency(usual, latency, room))));
     }
+}
+
+fn next_latency(usual: Duration, latency: Duration, room: Option<Room>) -> Duration {
+    let highest = match room {
+        // The server has a free worker, and is slower than it was. Until the estimate follows, connections close in vain.
+        Some(Room::NotNeeded) => usual * 8,
+        // This time may include a wait in the accept queue. It still counts a little, or else a server that has become
+        // slower could go on losing the connection of each request to the next one.
+        Some(Room::Given) => usual * 9 / 8,
+        None => usual * 4 / 3,
+    };
+    latency.clamp(usual * 3 / 4, highest + MIN_STEP)
 }
 
 impl Drop for SharedPool {
@@ -98,5 +111,26 @@ async fn expire(pool: Weak<SharedPool>, timeout: Duration) {
         tokio::time::sleep((timeout / CHECKS_PER_TIMEOUT).max(MIN_CHECK_INTERVAL)).await;
         let Some(pool) = pool.upgrade() else { return };
         pool.idle.remove_unusable(timeout);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_usual_latency_follows_a_server_that_becomes_slower_but_not_a_queue() {
+        let service_time = Duration::from_millis(50);
+        for (room, responses) in [(Room::NotNeeded, 2), (Room::Given, 30)] {
+            let step = |usual, _| next_latency(usual, service_time, Some(room));
+            assert_eq!((0..responses).fold(Duration::from_millis(1), step), service_time, "{room:?}");
+        }
+        // Of each burst, a third is served at once.
+        let mut usual = service_time;
+        for turn in [1, 2, 3].repeat(20) {
+            let room = (turn > 1).then_some(Room::Given);
+            usual = next_latency(usual, service_time * turn, room);
+            assert!(usual < service_time * 3 / 2);
+        }
     }
 }

@@ -95,8 +95,8 @@ impl Attempts<'_> {
         let failure = sidecar_failure(response);
         let reason = failure.map_or(response.status.as_str(), |flag| flag.as_str());
         let mut error = AttemptError::retryable_response(&outcome.upstream, reason, error_detail(response));
-        // A broken response gives 502, as it does without a sidecar or for a request that is not retried.
-        if let Some(flag @ ResponseFlag::UpstreamConnectionTermination) = failure {
+        // A broken response gives 502 and a full pool gives `UO`, as they do for a request that is not retried.
+        if let Some(flag @ (ResponseFlag::UpstreamConnectionTermination | ResponseFlag::UpstreamOverflow)) = failure {
             error.flag = flag;
         }
         if let Some(trace) = self.target.trace() {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
-use isthmus_mesh::statement::Protocol;
+use isthmus_mesh::{model::ConnectionPool, statement::Protocol};
 use isthmus_wire::frame;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -37,7 +37,11 @@ async fn serve(tcp: TcpStream) -> Option<String> {
             Some((_, name)) if std::mem::take(&mut is_challenged) => user = Some(name.to_owned()),
             _ => {}
         }
-        let status = if user.is_some() || head.word(1) == "/public" { "200 OK" } else { "401 Unauthorized" };
+        let status = match head.word(1).as_str() {
+            "/busy" => "503 Busy",
+            path if path == "/public" || user.is_some() => "200 OK",
+            _ => "401 Unauthorized",
+        };
         let body = user.clone().unwrap_or_default();
         let response = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         if out.write_all(response.as_bytes()).await.is_err() {
@@ -123,4 +127,17 @@ async fn a_login_over_the_shared_connection_of_an_older_sidecar_lasts_for_one_re
         statuses.push(head.word(1));
     }
     assert_eq!(statuses, ["401", "401", "200", "401", "401"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_outlives_errors_of_the_application_and_a_change_of_the_pool() {
+    let (ways, _ended) = start().await;
+    for ((way, to), limit) in ways.addresses(PORT).into_iter().zip(100..) {
+        let mut client = log_in(to, "NTLM", "ann").await;
+        for _ in 0..8 {
+            assert_eq!(client.request("GET", "/busy").await, Ok(("503".into(), "ann".into())), "{way:?}");
+        }
+        ways.set_local_pool(ConnectionPool { max_requests: Some(limit), ..ConnectionPool::default() }).await;
+        assert_eq!(client.get().await.as_deref(), Ok("ann"), "{way:?}");
+    }
 }
