@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    future::poll_fn,
     rc::{Rc, Weak},
     task::{Context, Waker},
     time::{Duration, Instant},
@@ -149,12 +150,11 @@ impl<P: 'static> Pool<P> {
         self.0.connections.borrow_mut().retain(is_kept);
     }
 
-    /// Closes the connection that has been idle for the longest time.
-    pub fn close_oldest(&self) {
+    /// Takes the connection that has been idle for the longest time.
+    #[must_use]
+    pub fn take_oldest(&self) -> Option<Connection<P>> {
         let mut connections = self.0.connections.borrow_mut();
-        if !connections.is_empty() {
-            connections.remove(0);
-        }
+        (!connections.is_empty()).then(|| connections.remove(0))
     }
 
     /// Returns true if no connection is idle.
@@ -182,6 +182,14 @@ impl<P: 'static> Connection<P> {
     /// Keeps the connection from returning to its pool.
     pub fn close_after_response(&mut self) {
         self.pool = Weak::new();
+    }
+
+    /// Closes an idle connection, and completes once the server has closed its half too.
+    pub async fn close(self) {
+        if poll_fn(|context| self.buffered.borrow_mut().poll_shutdown(context)).await.is_ok() {
+            // Bytes instead of the end also say that the server has seen the close.
+            let _ = poll_fn(|context| self.buffered.borrow_mut().poll_fill(context)).await;
+        }
     }
 
     /// Tells that the server [closes the connection in order](crate::Service::closes_idle_in_order) only while it is idle.

@@ -1,6 +1,6 @@
 //! Clients do not notice that they share the connections to a server.
 
-use std::{cell::Cell, future::poll_fn, rc::Rc, task::Poll, time::Duration};
+use std::{cell::Cell, future::poll_fn, pin::pin, rc::Rc, task::Poll, time::Duration};
 
 use isthmus_http::{
     Body, Delivery, Exchange, Headers, Method, Refusal, Request, RequestHead, Response, Service, StatusCode, Target,
@@ -83,8 +83,11 @@ async fn a_pool_tells_of_an_idle_connection_and_closes_it_on_request() {
     let connection = pool.connection(Box::new(stream), ());
     connection.send(&head(Method::GET), &[], Body::empty(), &Exchange::default()).await.unwrap();
     assert!(is_told.get() && !pool.is_empty());
-    pool.close_oldest();
+    let mut closing = pin!(pool.take_oldest().unwrap().close());
+    assert!(poll_fn(|context| Poll::Ready(closing.as_mut().poll(context).is_pending())).await);
     server.read_to_end(&mut vec![]).await.unwrap();
+    drop(server);
+    closing.await;
 }
 
 #[cfg(target_os = "linux")]

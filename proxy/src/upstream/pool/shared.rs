@@ -18,6 +18,8 @@ use super::{
 
 /// How much longer than usual a request on a new connection may take before it counts as waiting for a worker.
 const TOLERANCE: Duration = Duration::from_millis(2);
+/// The time in which a server answers the close of an idle connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Lets the usual latency grow from nearly nothing.
 const MIN_STEP: Duration = Duration::from_micros(250);
 /// Idle connections are looked at this often within the `idleTimeout` of a `connectionPool`.
@@ -61,7 +63,10 @@ impl SharedPool {
         // Closing a connection that the server has closed already would free no worker.
         self.idle.remove_unusable(Duration::MAX);
         while !self.idle.is_empty() && queue.take_request() {
-            self.idle.close_oldest();
+            let Some(connection) = self.idle.take_oldest() else { return };
+            // The connection keeps its slot until the server has closed it. Before that, a server with a limit of its own
+            // would refuse the next connection.
+            task::spawn(tokio::time::timeout(CLOSE_TIMEOUT, connection.close()));
         }
     }
 
