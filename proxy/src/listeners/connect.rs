@@ -106,7 +106,7 @@ pub(super) async fn serve(worker: Rc<Worker>, downstream: Rc<Downstream>, reques
     }
     if let Some((state, scope)) = service {
         // The host of a ServiceEntry may be a wildcard, which only this name completes.
-        let downstream = if is_mesh_host(host) { downstream } else { downstream.with_server_name(host) };
+        let downstream = if is_mesh_host(host) { downstream } else { downstream.with_connect_host(host) };
         let called = CalledService { worker, state, scope, port };
         return Box::pin(called.connect(&target, downstream, request.body)).await;
     }

@@ -62,10 +62,14 @@ pub(super) fn serve_by_host<'a>(
     routing: Routing<'a>,
     called: Called<'a>,
     earlier: Earlier,
-    info: RequestInfo,
+    mut info: RequestInfo,
     request: Request,
 ) -> LocalBoxFuture<'a, Response> {
     Box::pin(async move {
+        // The host of a script also comes before the one that a CONNECT request has named.
+        if let Some(client) = info.downstream.as_mut().filter(|client| client.connect_host.is_some()) {
+            Rc::make_mut(client).connect_host = None;
+        }
         let (host, port) = split_authority(authority(&request.head));
         let port = port.unwrap_or(routing.port);
         let named = worker.shared.snapshot.load().callable_host(host, port);

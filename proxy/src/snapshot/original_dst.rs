@@ -80,8 +80,13 @@ impl Snapshot {
         if let Some((name, scope)) = self.service_at(clusterset_ip::to_ipv4(to.ip())) {
             return Some((self.callable(name, to.port())?, scope, to.port()));
         }
+        self.headless_service_at(to).map(|(state, port)| (state, HostScope::Cluster, port))
+    }
+
+    /// Returns a headless Service that has an endpoint at this address, with the service's port.
+    pub(super) fn headless_service_at(&self, to: SocketAddr) -> Option<(Arc<ServiceState>, u16)> {
         self.endpoints_at(to).find_map(|(name, (state, _, port), _)| {
-            (name.is_kubernetes() && state.service.cluster_ips.is_empty()).then_some((state, HostScope::Cluster, port))
+            (name.is_kubernetes() && state.service.cluster_ips.is_empty()).then_some((state, port))
         })
     }
 

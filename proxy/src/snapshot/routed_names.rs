@@ -155,9 +155,12 @@ impl Snapshot {
 
     /// Returns the host of a ServiceEntry for a connection to an address that no Service serves.
     pub(crate) fn external_host_at(&self, to: SocketAddr, name: Option<(&str, Naming)>) -> Option<&ServiceName> {
-        let host = self.external_hosts.find(to, name)?;
-        let has_address = || self.external_hosts.at(to).next().is_some();
-        (!self.is_reserved(to) || has_address()).then_some(&host.service)
+        let hosts = &self.external_hosts;
+        // Only an entry that names the address may take over that of a service. The name chooses only among the hosts that
+        // have this very address, because a client of any of them arrives there.
+        let is_fixed = self.is_reserved(to) && self.owners_of(to).next().is_none();
+        let host = if is_fixed { hosts.at(to).next() } else { hosts.find(to, name) };
+        host.map(|host| &host.service)
     }
 
     /// Returns the hosts of ServiceEntries that have this very address, and not just a block around it.
@@ -167,15 +170,14 @@ impl Snapshot {
         hosts.filter(move |host| self.external_hosts.dns_addresses(host).contains(&address)).map(|host| &host.service)
     }
 
-    /// Returns true if only a service can be meant by this address, even if the service or this port of it is gone. What its
-    /// client sends must then not choose another destination.
+    /// Returns true if only a service can be meant by this address, even if the service or this port of it is gone or
+    /// hidden from the workload. What its client sends must then not choose another destination.
     fn is_reserved(&self, to: SocketAddr) -> bool {
         let address = clusterset_ip::to_ipv4(to.ip());
-        // A Service that is hidden from the workload is like any unknown address, which a ServiceEntry may open.
-        let is_callable = |name| self.entry(name).is_some_and(|entry| self.imports(entry, to.port()));
         is_automatic(address)
             || self.addresses.is_former(address)
-            || self.service_at(address).is_some_and(|(name, _)| is_callable(name))
+            || self.service_at(address).is_some()
+            || self.headless_service_at(to).is_some()
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) struct Details {
     /// The port of the service, or of the application. 0: the destination is outside the mesh.
     pub(crate) port: Cell<u16>,
     pub(crate) subset: OnceCell<Box<str>>,
+    /// True if the route has replaced the authority of the request.
+    pub(crate) has_rewritten_authority: Cell<bool>,
     pub(crate) attempts: Cell<u32>,
     /// The endpoint of the last attempt.
     pub(crate) attempted: RefCell<Option<Arc<str>>>,
@@ -126,6 +128,8 @@ pub(crate) struct Downstream {
     pub(crate) load_balancer: Option<Box<str>>,
     pub(crate) local: String,
     pub(crate) server_name: String,
+    /// The host outside the mesh that a CONNECT request has named, if this is its tunnel. It is in lower case.
+    pub(crate) connect_host: Option<Box<str>>,
     pub(crate) tls: Option<TlsParameters>,
     pub(crate) certificate: Option<Rc<PeerCertificate>>,
     /// The workload whose sidecar accepted it.
@@ -147,6 +151,12 @@ impl Downstream {
         Rc::new(Self { server_name: name.to_ascii_lowercase(), ..self.clone() })
     }
 
+    /// Returns the tunnel of a CONNECT request for this host.
+    pub(crate) fn with_connect_host(&self, host: &str) -> Rc<Self> {
+        let server_name = host.to_ascii_lowercase();
+        Rc::new(Self { connect_host: Some(server_name.trim_end_matches('.').into()), server_name, ..self.clone() })
+    }
+
     /// Serves a tunnel in this connection. The tunnel has no socket, so its requests count as those of this connection.
     pub(crate) fn carry<F: Future>(self: Rc<Self>, tunnel: F) -> impl Future<Output = F::Output> {
         CARRIER.scope(self, tunnel)
@@ -164,6 +174,7 @@ impl Downstream {
             load_balancer: None,
             local: text(client.tcp().map(local)),
             server_name: server_name.into(),
+            connect_host: None,
             tls: client.tls(),
             certificate: None,
             workload: Arc::clone(workload),

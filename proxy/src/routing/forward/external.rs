@@ -53,7 +53,11 @@ pub(crate) fn server_of(
     }
     let client = target.downstream();
     let name = head.map(|head| split_authority(authority(head)).0).or(client.map(|client| &*client.server_name));
-    let call = Call { worker, target, endpoint, name: name.unwrap_or_default().trim_end_matches('.') };
+    let name = name.unwrap_or_default().trim_end_matches('.');
+    // A route that rewrites the authority means that host, whatever the client has connected to.
+    let is_rewritten = target.details.is_some_and(|details| details.has_rewritten_authority.get());
+    let connect_host = client.and_then(|client| client.connect_host.as_deref()).filter(|_| !is_rewritten);
+    let call = Call { worker, target, endpoint, name, connect_host };
     let addresses = || client.and_then(|client| client.remote.parse().ok().zip(client.local.parse().ok()));
     let address = behind.map_or_else(|| call.address(), |(_, address)| Ok(ServerAddress::Ip(address)));
     let address = address.map(|address| call.within_istio(address));
@@ -84,12 +88,20 @@ pub(super) fn speaks_http2(worker: &Worker, target: &Target<'_>, head: &RequestH
     is_http2 && (keeps_version || is_grpc(&head.headers))
 }
 
+/// Returns true if a server may be a gateway of this mesh. Its pods look like any others without a sidecar.
+pub(super) fn may_be_gateway(target: &Target<'_>, endpoint: &Endpoint, server: &Server) -> bool {
+    let has_mesh_tls = server.tls.as_ref().is_some_and(|tls| tls.settings.mode == ClientTlsMode::IstioMutual);
+    !endpoint.has_sidecar() && !server.is_of_istio() && (has_mesh_tls || target.state.service.name.is_kubernetes())
+}
+
 struct Call<'a> {
     worker: &'a Worker,
     target: &'a Target<'a>,
     endpoint: &'a Endpoint,
     /// What the client has in `Host` or SNI. It may be empty or an address.
     name: &'a str,
+    /// The host of the CONNECT request whose tunnel carries the call. Nothing inside the tunnel chooses another server.
+    connect_host: Option<&'a str>,
 }
 
 impl Call<'_> {
@@ -160,7 +172,7 @@ impl Call<'_> {
             self.target.downstream().filter(|client| config.capture.is_some() || is_stated(client.local_port()));
         let captured = captured.and_then(|client| client.local.parse::<SocketAddr>().ok()).map(|to| to.ip());
         captured.filter(|address| !address.is_loopback() && !is_automatic(*address)).or_else(|| {
-            let address = self.name.trim_matches(['[', ']']).parse().ok()?;
+            let address = self.connect_host.unwrap_or(self.name).trim_matches(['[', ']']).parse().ok()?;
             let snapshot = shared.snapshot.load();
             let host = snapshot.external_hosts.at(SocketAddr::new(address, self.target.port)).next()?;
             (host.service == self.target.state.service.name).then_some(address)
@@ -171,10 +183,14 @@ impl Call<'_> {
         &self.target.state.destination_service(HostScope::Cluster).host
     }
 
+    fn called_name(&self) -> &str {
+        called_name(self.service_host(), self.connect_host, self.name)
+    }
+
     /// Returns the host of the service. The client's name may complete a wildcard, but never leave it.
     fn concrete_host(&self) -> Result<&str, String> {
         let host = self.service_host();
-        let name = self.name;
+        let name = self.called_name();
         match host.strip_prefix('*') {
             None => Ok(host),
             Some(domain) if name.to_ascii_lowercase().ends_with(domain) && ServiceName::of_host(name).is_ok() => {
@@ -195,8 +211,29 @@ impl Call<'_> {
         if names.is_empty() && settings.mode == ClientTlsMode::IstioMutual {
             names.push(self.endpoint.identity.to_string());
         }
-        let is_host = !self.name.is_empty() && self.name.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
-        let called = if is_host { self.name } else { self.service_host() };
+        let name = self.called_name();
+        let is_host = !name.is_empty() && name.trim_matches(['[', ']']).parse::<IpAddr>().is_err();
+        let called = if is_host { name } else { self.service_host() };
         ServerTls { server_name: settings.sni.as_deref().unwrap_or(called).to_ascii_lowercase(), settings }
+    }
+}
+
+/// Returns the name by which a client calls its server. Under a wildcard, the host of a CONNECT request comes before the
+/// name in `Host` or SNI.
+fn called_name<'a>(service_host: &str, connect_host: Option<&'a str>, name: &'a str) -> &'a str {
+    let domain = service_host.strip_prefix('*');
+    connect_host.filter(|host| domain.is_some_and(|domain| host.ends_with(domain))).unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_host_of_a_tunnel_completes_a_wildcard_that_covers_it() {
+        assert_eq!(called_name("*.shop.test", Some("a.shop.test"), "b.shop.test"), "a.shop.test");
+        assert_eq!(called_name("*.shop.test", None, "b.shop.test"), "b.shop.test");
+        // A route has led the request to another service than that of its tunnel.
+        assert_eq!(called_name("*.shop.test", Some("www.other.test"), "b.shop.test"), "b.shop.test");
     }
 }

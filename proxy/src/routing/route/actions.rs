@@ -72,6 +72,7 @@ impl SelectedRoute<'_> {
         }
         if let Some(authority) = &actions.rewrite_authority {
             headers::set_authority(head, authority);
+            record.details.has_rewritten_authority.set(true);
         }
         for mirror in actions.mirrors.iter().filter(|mirror| is_sampled(mirror.percent, fastrand::u32(..))) {
             mirror::send(self.worker, mirror, self.called, self.routing.port, request);

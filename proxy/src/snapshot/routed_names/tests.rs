@@ -183,6 +183,22 @@ fn no_name_chooses_at_an_address_whose_service_or_port_is_gone() {
 }
 
 #[test]
+fn no_name_chooses_at_the_address_of_a_hidden_service() {
+    let mut hiding = CallerRouting::new(ALL_CALLERS, service("gateway.edge").name, Default::default());
+    hiding.export_to = Some(["edge".to_owned()].into());
+    let mut resources = vec![Resource::CallerRouting(hiding), entry("www.other.test", ""), routed("www.a.test")];
+    let hidden = snapshot(resources.clone());
+    let to = GATEWAY_ADDRESS.parse().unwrap();
+    assert!(matches!(hidden.resolve(to), Destination::Unknown));
+    assert_eq!(["www.other.test", "www.a.test"].map(|host| requested(&hidden, GATEWAY_ADDRESS, host)), [None, None]);
+
+    resources.extend([entry("a.block.test", "10.96.0.0/12"), entry("b.block.test", "10.96.0.0/12")]);
+    let in_block = snapshot(resources);
+    let [a, b] = ["a.block.test", "b.block.test"].map(|host| requested(&in_block, GATEWAY_ADDRESS, host));
+    assert!(a.is_some() && a == b, "{a:?} {b:?}");
+}
+
+#[test]
 fn an_alias_of_a_hidden_service_is_hidden() {
     let gateway = service("gateway.edge").name;
     let name = service("plain.shop").name;

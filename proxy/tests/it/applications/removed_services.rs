@@ -11,7 +11,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::egress::{object, static_entry};
+use super::egress::{entry, object, static_entry};
 use crate::support::{PORT, echo::Speaks, ways::Way, yaml::YamlMesh};
 
 /// The open connection of a reverse proxy.
@@ -72,12 +72,12 @@ async fn the_host_of_a_request_never_chooses_where_the_connection_to_a_removed_s
     let shop = mesh.echo.serve(([127, 0, 0, 1], 0).into(), "shop").await;
     let other = static_entry("other.test", "HTTP", outside);
     let login = object("Service", "login", "selector: {app: ratings}, ports: [{name: http, port: 9080}]");
-    let entry = static_entry("api.shop.test", "HTTP", shop);
+    let api = static_entry("api.shop.test", "HTTP", shop);
     // The service `later` may get the address of `login`.
     let later = object("Service", "later", "selector: {app: details}, ports: [{name: http, port: 9080}]");
-    let without_port = entry.replace("number: 80", "number: 81");
+    let without_port = api.replace("number: 80", "number: 81");
     for after in [other.clone(), format!("{other}{later}{without_port}")] {
-        mesh.apply(&format!("{other}{login}{entry}")).await;
+        mesh.apply(&format!("{other}{login}{api}")).await;
         let mut connections = vec![];
         for host in [outside.to_string(), "other.test".into(), "details.bookinfo.svc.cluster.local:9080".into()] {
             for speaks in [Speaks::Http1, Speaks::Http2, Speaks::Grpc] {
@@ -102,5 +102,17 @@ async fn the_host_of_a_request_never_chooses_where_the_connection_to_a_removed_s
             }
         }
         assert!(mesh.echo.take().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn the_host_of_a_request_never_chooses_another_server_than_its_tunnel() {
+    let mut mesh = YamlMesh::start("").await;
+    let first = mesh.echo.serve(([127, 0, 0, 1], 0).into(), "first").await;
+    mesh.echo.serve(([127, 0, 0, 2], first.port()).into(), "second").await;
+    mesh.apply(&entry("block.test", "HTTP", first.port(), "resolution: NONE, addresses: [127.0.0.0/30]")).await;
+    for speaks in [Speaks::Http1, Speaks::Http2] {
+        let mut connection = Connection::new(tunnel(&mesh, "127.0.0.1:80").await, speaks).await;
+        assert_eq!(connection.post("127.0.0.2").await.unwrap(), "first");
     }
 }
