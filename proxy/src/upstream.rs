@@ -12,6 +12,7 @@
 //! | `circuit_breaker`, `lifetime` | the limits of a `connectionPool`: on what is in flight, and on each connection |
 //! | `cluster` | rate limit and request counts of a service in one cluster |
 //! | `endpoint_stats` | the open requests and the health of each endpoint |
+//! | `sessions` | which failures of sessions count against an endpoint or a cluster |
 //! | `failure` | the text that a client gets when a connection fails |
 //! | `path` | the state of the paths to remote clusters |
 
@@ -33,5 +34,6 @@ pub(crate) mod path;
 pub(crate) mod pool;
 pub(crate) mod preface;
 pub(crate) mod proxy_address;
+pub(crate) mod sessions;
 pub(crate) mod tls_transport;
 pub(crate) mod unsent;

@@ -27,6 +27,8 @@ pub mod filter;
 pub mod hash_table;
 pub mod headers;
 pub mod ingress;
+#[doc(hidden)]
+pub mod internal;
 pub mod offer;
 pub mod outlier;
 pub mod path;

@@ -204,7 +204,7 @@ impl ServiceConnection {
                 record.flag = (!end.is_complete()).then_some(ResponseFlag::UpstreamConnectionTermination);
                 // A reset after the first answer may be the way in which this protocol ends.
                 if let Some(cluster) = cluster.filter(|_| end == End::BrokenByServer && !has_answered.get()) {
-                    cluster.record_late_failure(worker.number, Ending::Error);
+                    cluster.record_late_failure(worker.number, Ending::Error, None);
                 }
             }
         }

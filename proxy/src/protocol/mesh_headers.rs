@@ -4,6 +4,8 @@
 pub(crate) const ORIGINAL_PROTOCOL: &str = "x-isthmus-original-protocol";
 /// Of a request that the server's sidecar may decline: an [`Offer`](isthmus_mesh::request::offer::Offer).
 pub(crate) const OFFER: &str = "x-isthmus-offer";
+/// Of a request to a gateway: a client has logged in on this connection, and no other client's requests come on it.
+pub(crate) const DEDICATED: &str = "x-isthmus-dedicated";
 
 /// Of a sidecar's own error response: the response flag of what failed behind that sidecar.
 pub(crate) const RESPONSE_FLAGS: &str = "x-isthmus-flags";
@@ -22,7 +24,7 @@ pub(crate) const RETRIED: &str = "x-isthmus-retried";
 
 /// The beginning of all their names.
 pub(crate) const PREFIX: &str = "x-isthmus-";
-const OF_REQUESTS: [&str; 2] = [ORIGINAL_PROTOCOL, OFFER];
+const OF_REQUESTS: [&str; 3] = [ORIGINAL_PROTOCOL, OFFER, DEDICATED];
 const OF_RESPONSES: [&str; 7] = [RESPONSE_FLAGS, ERROR_DETAIL, NEW_CONNECTION, NOT_OFFERED, DECLINED, DENIED, RETRIED];
 
 /// Returns true if only a proxy may set this header of a request.

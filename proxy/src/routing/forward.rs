@@ -83,11 +83,21 @@ pub(crate) struct OutgoingRequest {
     pub(crate) head: Rc<RequestHead>,
     pub(crate) body: ReplayableBody,
     pub(crate) exchange: Exchange,
+    /// True if it has credentials for its connection, or follows a request that had.
+    has_login: bool,
+}
+
+impl OutgoingRequest {
+    fn login(&self) -> Option<Login<'_>> {
+        self.has_login.then(|| Login::on(&self.exchange))
+    }
 }
 
 impl From<Request> for OutgoingRequest {
     fn from(Request { head, body, exchange }: Request) -> Self {
-        Self { head, body: ReplayableBody::new(body), exchange }
+        // Routes and filters have changed the headers by now, so all attempts can rely on this one look at them.
+        let has_login = Login::of(&head, &exchange).is_some();
+        Self { head, body: ReplayableBody::new(body), exchange, has_login }
     }
 }
 
@@ -104,7 +114,7 @@ pub(crate) async fn forward(worker: &Rc<Worker>, target: &Target<'_>, request: R
 async fn send(worker: &Rc<Worker>, target: &Target<'_>, request: &OutgoingRequest) -> Outcome {
     let affinity = Affinity::of(worker, target, Some(&request.head));
     // A client that has logged in on its connection is bound to its endpoint like a session.
-    let login_seed = || Login::of(&request.head, &request.exchange)?.seed();
+    let login_seed = || request.login()?.seed();
     let hash = affinity.as_ref().map(|affinity| affinity.hash).or_else(login_seed);
     let Some((priorities, chosen)) = target.choose_priority(hash) else {
         target.record_refusal();
@@ -125,7 +135,7 @@ async fn send(worker: &Rc<Worker>, target: &Target<'_>, request: &OutgoingReques
     if target.is_mirror {
         request.body.stay_out_of_budget();
     }
-    let tally = Tally::new(worker, target, request, affinity.as_ref().map(Affinity::session));
+    let tally = Tally::new(worker, target, request, Affinity::session(affinity.as_ref(), target));
     let attempting = pin!(async {
         let offers = Offers::new(target, priorities, chosen, request, &tally);
         let mut attempts = Attempts::new(worker, target, priorities, request, hash, &tally, offers);

@@ -8,7 +8,7 @@ mod request_info;
 
 use std::{borrow::Cow, cell::Cell, net::IpAddr, pin::Pin, rc::Rc, sync::Arc, time::Duration};
 
-use isthmus_http::{Body, Request, RequestHead, Response};
+use isthmus_http::{Body, Exchange, Request, RequestHead, Response};
 use isthmus_mesh::{
     model::{Actions, HeaderChanges, Retries, WeightedDestination, filter::Direction},
     name::HostScope,
@@ -100,7 +100,7 @@ impl<'a> SelectedRoute<'a> {
         called: Option<Called<'a>>,
         request: &Request,
     ) -> Self {
-        Self::select(worker, routing, called, &request.head, Login::of(&request.head, &request.exchange))
+        Self::select(worker, routing, called, &request.head, Some(&request.exchange))
     }
 
     fn select(
@@ -108,7 +108,7 @@ impl<'a> SelectedRoute<'a> {
         routing: Routing<'a>,
         called: Option<Called<'a>>,
         head: &RequestHead,
-        login: Option<Login<'_>>,
+        exchange: Option<&Exchange>,
     ) -> Self {
         let Routing { tables, port, scheme, .. } = routing;
         let mut cors = cors::Decision::default();
@@ -127,7 +127,7 @@ impl<'a> SelectedRoute<'a> {
             matched = Some((found, table));
             break;
         }
-        let to = matched.and_then(|(matched, _)| match login {
+        let to = matched.and_then(|(matched, _)| match exchange.and_then(|exchange| Login::of(head, exchange)) {
             Some(login) => login.pick_destination(&matched.route.destinations),
             None => pick_destination(&matched.route.destinations, fastrand::u64(..)),
         });

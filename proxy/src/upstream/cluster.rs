@@ -1,7 +1,7 @@
 //! The requests of a service to one cluster: the rate limit that control set, and the counts for the load report.
 //!
 //! All snapshots share this state. Each worker counts in its own counters, and the load report empties them. So no
-//! request waits for another one to be counted, and only a rate-limited request takes a lock.
+//! request waits for another one to be counted, and only a request with a rate limit or a session takes a lock.
 
 mod call;
 mod declines;
@@ -21,13 +21,14 @@ use isthmus_mesh::{
         window::{LATENCY_BUCKETS, latency_bucket},
     },
     name::ClusterName,
-    request::offer::Cause,
+    request::{internal::sessions::Session, offer::Cause},
 };
 use isthmus_wire::feed::{Calls, Declines};
 use parking_lot::Mutex;
 
 pub(crate) use self::call::{Call, Rejection};
 use self::{call::CallCounters, declines::DeclineCounts};
+use super::sessions::ClusterSessions;
 use crate::clock::now;
 
 /// Time after which a worker checks again whether it has a connection to the fallback cluster, in milliseconds.
@@ -39,6 +40,8 @@ pub(crate) struct UpstreamCluster {
     is_rate_limited: AtomicBool,
     rate_limit: Mutex<Option<(f64, TokenBucket)>>,
     declines: Mutex<DeclineCounts>,
+    /// `None` until a session has come, which for most services never happens.
+    sessions: Mutex<Option<Box<ClusterSessions>>>,
     /// One for each worker.
     counters: Box<[WorkerCounters]>,
 }
@@ -85,7 +88,7 @@ impl UpstreamCluster {
     pub(crate) fn new(cluster: ClusterName, workers: usize) -> Self {
         let counters = std::iter::repeat_with(WorkerCounters::default).take(workers.max(1)).collect();
         let (is_rate_limited, rate_limit, declines) = Default::default();
-        Self { cluster, is_rate_limited, rate_limit, declines, counters }
+        Self { cluster, is_rate_limited, rate_limit, declines, sessions: Mutex::default(), counters }
     }
 
     /// Returns true if the worker should check its connection to the fallback cluster now. That is due every
@@ -172,10 +175,21 @@ impl UpstreamCluster {
         counters.has_changed.store(true, Ordering::Release);
     }
 
+    /// Notes that a request of a session has succeeded.
+    pub(crate) fn note_served_session(&self, session: Session) {
+        self.sessions.lock().get_or_insert_default().serve(session, now());
+    }
+
+    /// Notes that a request of a session has failed. Returns true if that speaks against the cluster.
+    pub(crate) fn note_failed_session(&self, session: Session) -> bool {
+        self.sessions.lock().get_or_insert_default().fail(session, now())
+    }
+
     /// Turns a request that was counted as a success into a failure, because its body or its trailers have failed.
-    pub(crate) fn record_late_failure(&self, worker: usize, ending: Ending) {
+    pub(crate) fn record_late_failure(&self, worker: usize, ending: Ending, session: Option<Session>) {
         let Some(counters) = self.counters_of(worker) else { return };
-        counters.errors.fetch_add(1, Ordering::Relaxed);
+        let blames_cluster = session.is_none_or(|session| self.note_failed_session(session));
+        counters.errors.fetch_add(u32::from(blames_cluster), Ordering::Relaxed);
         counters.calls.count_ending(ending);
         counters.has_changed.store(true, Ordering::Release);
     }
@@ -264,7 +278,7 @@ mod tests {
     fn a_response_that_fails_late_becomes_an_error_of_its_attempt_and_its_call() {
         let upstream_cluster = upstream_cluster();
         upstream_cluster.record_attempt(1, false, Duration::ZERO);
-        upstream_cluster.record_late_failure(1, Ending::Error);
+        upstream_cluster.record_late_failure(1, Ending::Error, None);
         let counts = upstream_cluster.take_counts().unwrap();
         assert_eq!((counts.requests(), counts.errors, counts.calls.failed), (1, 1, 1));
     }

@@ -15,11 +15,13 @@ use isthmus_mesh::{
     name::ClusterName,
     request::{
         balance::{self, Load},
+        internal::sessions::Session,
         outlier::{self, RequestResult},
     },
 };
 use parking_lot::Mutex;
 
+use super::sessions::EndpointSessions;
 use crate::clock::now;
 
 /// The statistics of one endpoint.
@@ -31,8 +33,8 @@ pub(crate) struct EndpointStats {
     /// False while there is no outlier state. Most endpoints never fail, and their requests take no lock.
     has_failures: AtomicBool,
     outlier: Mutex<outlier::Detector>,
-    /// The sessions that have failed since the last success or ejection.
-    failed_sessions: Mutex<Vec<u64>>,
+    /// `None` until a session has come, which for most services never happens.
+    sessions: Mutex<Option<Box<EndpointSessions>>>,
     readiness: Mutex<Readiness>,
     zone: Mutex<Arc<str>>,
     ports: Mutex<BTreeMap<u16, PortHealth>>,
@@ -80,7 +82,7 @@ impl EndpointStats {
             active_requests: AtomicU32::new(0),
             has_failures: AtomicBool::new(false),
             outlier: Mutex::default(),
-            failed_sessions: Mutex::default(),
+            sessions: Mutex::default(),
             ports: Mutex::default(),
             readiness: Mutex::new(Readiness::Since(now())),
             zone: Mutex::default(),
@@ -154,27 +156,24 @@ impl EndpointStats {
         let is_ejected = detector.observe(result, now(), policy, outlier::may_eject(total, ejected, policy));
         self.has_failures.store(*detector != outlier::Detector::default(), Ordering::Release);
         drop(detector);
-        if is_ejected || result == RequestResult::Success {
-            self.failed_sessions.lock().clear();
+        if (is_ejected || result == RequestResult::Success)
+            && let Some(sessions) = &mut *self.sessions.lock()
+        {
+            sessions.end_failures();
         }
         is_ejected
     }
 
-    /// Notes that a request of a session has failed. Returns true if outlier detection should count that.
-    pub(crate) fn note_failed_session(&self, session: u64, policy: &OutlierDetection) -> bool {
-        if self.is_ejected() {
-            return false;
-        }
-        let mut sessions = self.failed_sessions.lock();
-        // Enough sessions have failed, and only the limit of ejections has kept the endpoint in service.
-        if sessions.len() >= policy.consecutive_errors as usize {
-            return true;
-        }
-        let is_new = !sessions.contains(&session);
-        if is_new {
-            sessions.push(session);
-        }
-        is_new
+    /// Notes that a request of a session has succeeded.
+    pub(crate) fn note_served_session(&self, session: Session) {
+        self.sessions.lock().get_or_insert_default().serve(session, now());
+    }
+
+    /// Notes that a request of a session has failed. Returns true if outlier detection should count that. `is_guarded`: the
+    /// sidecar of the endpoint sends sessions away by itself.
+    pub(crate) fn note_failed_session(&self, session: Session, policy: &OutlierDetection, is_guarded: bool) -> bool {
+        !self.is_ejected()
+            && self.sessions.lock().get_or_insert_default().fail(session, policy.consecutive_errors, is_guarded, now())
     }
 }
 
@@ -290,8 +289,10 @@ mod tests {
     fn each_session_counts_once_until_a_success() {
         let stats = EndpointStats::new("a");
         let policy = OutlierDetection::default();
-        let ejects = |session| {
-            stats.note_failed_session(session, &policy) && stats.observe(RequestResult::Failure, &policy, || (2, 0))
+        let ejects = |key| {
+            let session = Session { caller: 1, key, is_new: false };
+            stats.note_failed_session(session, &policy, false)
+                && stats.observe(RequestResult::Failure, &policy, || (2, 0))
         };
         assert!(!(1..=4).cycle().take(100).any(ejects));
         stats.observe(RequestResult::Success, &policy, || (2, 0));

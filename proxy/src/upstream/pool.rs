@@ -57,13 +57,19 @@ pub(crate) struct Pools {
 
 impl Pools {
     /// Returns the HTTP/1.1 connections to a destination that a request may use.
-    pub(crate) fn http1<'a>(&self, key: PoolKey, head: &'a RequestHead, exchange: &'a Exchange) -> Checkout<'a> {
+    pub(crate) fn http1<'a>(
+        &self,
+        key: PoolKey,
+        head: &'a RequestHead,
+        exchange: &'a Exchange,
+        login: Option<Login<'a>>,
+    ) -> Checkout<'a> {
         let mut pools = self.http1.borrow_mut();
         let pool = match pools.get(&key) {
             Some(pool) => Rc::clone(pool),
             None => Rc::clone(pools.entry(key.clone()).or_insert_with_key(SharedPool::new)),
         };
-        Checkout::new(pool, key, head, exchange)
+        Checkout::new(pool, key, head, exchange, login)
     }
 
     /// Returns an HTTP/2 connection that takes another request now, and opens one if there is none.

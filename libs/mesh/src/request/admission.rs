@@ -32,6 +32,7 @@ use self::{
     sessions::Sessions,
 };
 use super::{
+    internal::sessions::Session,
     offer::{Cause, Decline, Offer, fails_clearly_less},
     remarks::Remarks,
     response_body::{BodyEvent, OpenBody, UsualBodies},
@@ -139,6 +140,14 @@ impl Ticket {
     pub fn began(&self) -> Duration {
         self.began
     }
+
+    fn session(&self) -> Option<Session> {
+        session_of(self.origin.caller, self.remarks)
+    }
+}
+
+fn session_of(caller: CallerId, remarks: Remarks) -> Option<Session> {
+    remarks.session.map(|key| Session { caller: caller.0, key, is_new: remarks.is_new_session })
 }
 
 /// A request whose response has begun well, and goes on. It is handed back with [`Admission::observe_body`].
@@ -185,8 +194,8 @@ impl Admission {
         if let Some(mut declined) = self.judge(&arrival, remarks, now) {
             declined.remarks.rejected_percent = self.rejections.percent(route);
             declined.remarks.session = remarks.session;
-            declined.remarks.ends_session =
-                remarks.session.is_some_and(|session| self.sessions.may_leave(session, &declined.decline, now));
+            declined.remarks.ends_session = session_of(arrival.caller, remarks)
+                .is_some_and(|session| self.sessions.may_leave(session, &declined.decline, now));
             return Err(declined);
         }
         let ticket = Ticket { remarks, ..self.deliver(&arrival, now, random) };
@@ -195,7 +204,7 @@ impl Admission {
     }
 
     fn note_waiting_session(&mut self, ticket: &Ticket, now: Duration) {
-        if let Some((session, usual)) = ticket.remarks.session.zip(ticket.usual).filter(|_| ticket.place.is_some()) {
+        if let Some((session, usual)) = ticket.session().zip(ticket.usual).filter(|_| ticket.place.is_some()) {
             self.sessions.wait(session, usual, now);
         }
     }
@@ -353,9 +362,9 @@ impl Admission {
     pub fn ended(&mut self, ticket: &Ticket, ending: Ending, now: Duration, random: f64) {
         self.failures.record(&Finished { origin: ticket.origin, ending, began: ticket.began, now, random });
         // Requests without a session prove nothing, because a broken application may still answer its health checks.
-        match ticket.remarks.session {
+        match ticket.session() {
             Some(session) if ending.is_failure() => self.sessions.fail(session, ending == Ending::Unanswered),
-            Some(_) => self.sessions.succeed(),
+            Some(session) => self.sessions.succeed(session),
             None => {}
         }
     }

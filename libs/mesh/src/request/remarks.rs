@@ -18,6 +18,8 @@ pub struct Remarks {
     /// Of an offer: the hash that binds it to its endpoint. A decline repeats it, which shows that the endpoint knows
     /// [`Self::is_final`].
     pub session: Option<u64>,
+    /// Of an offer: its session begins with it, because the client gets its cookie only now.
+    pub is_new_session: bool,
     /// Of an offer: it has to be delivered, and is marked only so that it counts for its session.
     pub is_final: bool,
     /// Of a decline: the endpoint is so broken that the session should leave it.
@@ -28,8 +30,8 @@ pub struct Remarks {
 const MIN_BODY: Duration = Duration::from_millis(25);
 
 impl Remarks {
-    /// The session of all requests that get their cookie only now. A client that keeps no cookies would otherwise count as
-    /// many sessions.
+    /// The session under which the failures of requests count that have no key, or get their cookie only now. A client that
+    /// keeps no cookies would otherwise count as many sessions.
     pub const NEW_SESSION: u64 = 0;
 
     /// Reads them from the text of an offer or a decline.
@@ -45,6 +47,7 @@ impl Remarks {
                 ("after_head", _) => remarks.waits_after_head = true,
                 ("refused", _) => remarks.is_refusal = true,
                 ("session", hash) => remarks.session = u64::from_str_radix(hash, 16).ok(),
+                ("new_session", _) => remarks.is_new_session = true,
                 ("final", _) => remarks.is_final = true,
                 ("ends_session", _) => remarks.ends_session = true,
                 _ => {}
@@ -72,6 +75,9 @@ impl Remarks {
         if let Some(session) = self.session {
             let _ = write!(text.to_mut(), " session={session:x}");
         }
+        if self.is_new_session {
+            text.to_mut().push_str(" new_session");
+        }
         if self.is_final {
             text.to_mut().push_str(" final");
         }
@@ -96,12 +102,16 @@ mod tests {
             waits_after_head: true,
             is_refusal: true,
             session: Some(255),
+            is_new_session: true,
             is_final: true,
             ends_session: true,
         };
         for plain in ["200", "200 overloaded 0 450"] {
             let text = remarks.append_to(plain.into());
-            assert_eq!(text, format!("{plain} body=512 rejects=3 after_head refused session=ff final ends_session"));
+            assert_eq!(
+                text,
+                format!("{plain} body=512 rejects=3 after_head refused session=ff new_session final ends_session")
+            );
             assert_eq!(Remarks::parse(text.as_bytes()), remarks);
             assert_eq!(Offer::parse(text.as_bytes()), Offer::parse(plain.as_bytes()));
         }

@@ -196,8 +196,16 @@ impl Declines {
     /// Returns the remarks of either offer, from those of the first offer.
     #[must_use]
     pub fn remarks(&self, of_first_offer: Remarks) -> Remarks {
-        let Remarks { body, session, .. } = of_first_offer;
-        Remarks { body, session, is_refusal: false, is_final: false, ends_session: false, ..self.first_remarks }
+        let Remarks { body, session, is_new_session, .. } = of_first_offer;
+        Remarks {
+            body,
+            session,
+            is_new_session,
+            is_refusal: false,
+            is_final: false,
+            ends_session: false,
+            ..self.first_remarks
+        }
     }
 
     /// Returns true if another endpoint may be asked in a priority of which `asked` have declined.

@@ -52,7 +52,7 @@ pub(super) async fn connection(
     let excludes_ejected = target.policy.outlier_detection.rules.is_some() && !ignores_ejections;
     let is_allowed = |connection: &Rc<RemoteConnection>| !excludes_ejected || !connection.endpoint_stats.is_ejected();
     // Over HTTP/2, the server's sidecar lets a login last for one request only.
-    if let Some(login) = Login::of(head, &request.exchange).filter(|_| head.version != Version::Http2) {
+    if let Some(login) = request.login().filter(|_| head.version != Version::Http2) {
         return Ok(Some(Box::pin(lookup.dedicated(login, &is_allowed)).await?).filter(is_allowed));
     }
     let mut connection = lookup.best_connection(head).await?;

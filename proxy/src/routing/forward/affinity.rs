@@ -1,13 +1,13 @@
 //! Finds the key of a request for consistent hashing, and the table by which another cluster maps it to an endpoint.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use isthmus_http::{Headers, RequestHead};
 use isthmus_mesh::{
     hash::fnv1a,
     model::{Algorithm, HashCookie, HashKey, HashTableKind},
     name::ClusterName,
-    request::{hash_table::MAX_LISTED_MEMBERS, priority::Priority, remarks::Remarks},
+    request::{hash_table::MAX_LISTED_MEMBERS, internal::sessions::Session, priority::Priority, remarks::Remarks},
 };
 use isthmus_wire::tunnel::{HashTable, hash_table::Kind};
 
@@ -48,9 +48,18 @@ impl Affinity {
         }
     }
 
-    /// Returns the number under which its failures count.
-    pub(super) fn session(&self) -> u64 {
-        if self.new_cookie.is_some() { Remarks::NEW_SESSION } else { self.hash }
+    /// Returns the session of a request with this affinity, or without a key. `None`: the policy does not hash.
+    pub(super) fn session(affinity: Option<&Self>, target: &Target<'_>) -> Option<Session> {
+        if !matches!(target.policy.load_balancer.algorithm, Algorithm::Hash(_)) {
+            return None;
+        }
+        let caller = match target.details.and_then(Details::client_address).map(|address| address.to_canonical()) {
+            Some(IpAddr::V4(address)) => fnv1a(address.octets()),
+            Some(IpAddr::V6(address)) => fnv1a(address.octets()),
+            None => 0,
+        };
+        let key = affinity.map_or(Remarks::NEW_SESSION, |affinity| affinity.hash);
+        Some(Session { caller, key, is_new: affinity.is_some_and(|affinity| affinity.new_cookie.is_some()) })
     }
 
     fn new(key: &[u8]) -> Self {

@@ -10,17 +10,14 @@ use super::{
     attempt_error::{AttemptError, AttemptResult, DirectConnection},
     connect::{pool_key, upstream_name},
     debug_log,
-    external::{server_of, speaks_http2},
+    external::{may_be_gateway, server_of, speaks_http2},
     offers::Mark,
     remote::is_translated,
 };
 use crate::{
+    protocol::mesh_headers::DEDICATED,
     telemetry::head::authority,
-    upstream::{
-        external::Server,
-        inner_protocol::InnerProtocol,
-        pool::{Login, Opening},
-    },
+    upstream::{external::Server, inner_protocol::InnerProtocol, pool::Opening},
     worker::{
         Worker,
         istio::{metadata, request::for_istio},
@@ -45,7 +42,7 @@ pub(super) async fn attempt(
     let server = server_of(worker, target, endpoint, Some(&request.head));
     let is_http2 = if server.is_some() {
         speaks_http2(worker, target, &request.head)
-    } else if request.head.version != Version::Http2 && Login::concerns(&request.head, &request.exchange) {
+    } else if request.head.version != Version::Http2 && request.has_login {
         // A login needs a connection of its own, whatever `h2UpgradePolicy` says.
         false
     } else {
@@ -120,7 +117,7 @@ async fn send_http1(
     mark: &Mark,
 ) -> AttemptResult {
     let key = pool_key(target, endpoint).with_server(server.clone());
-    let checkout = worker.pools.http1(key, head, &request.exchange);
+    let checkout = worker.pools.http1(key, head, &request.exchange, request.login());
     let connection = match checkout.idle() {
         Some(connection) => connection,
         None => {
@@ -134,7 +131,10 @@ async fn send_http1(
     target.set_peer(&peer);
     let direct = server.is_some().then_some(DirectConnection::of(connection.is_reused()));
     let fields = mark.fields(&peer, false);
-    let sending = checkout.send(connection, fields.as_slice(), fields.body_of(request));
+    let is_promised =
+        request.has_login && server.as_deref().is_some_and(|server| may_be_gateway(target, endpoint, server));
+    let additional: &[(&str, &[u8])] = if is_promised { &[(DEDICATED, b"1")] } else { fields.as_slice() };
+    let sending = checkout.send(connection, additional, fields.body_of(request));
     let sent = target.within_per_try_timeout(sending).await?;
     let response = sent.map_err(|error| AttemptError { direct, ..error.into() })?;
     Ok((fields.unless_declined(response)?, peer))
@@ -146,7 +146,7 @@ pub(super) fn endpoint_of_login(
     tried: &TriedUpstreams,
     request: &OutgoingRequest,
 ) -> Option<usize> {
-    let login = Login::of(&request.head, &request.exchange)?;
+    let login = request.login()?;
     let Candidates { target, priority, .. } = *candidates;
     let has_login = |index: &usize| {
         let endpoint = target.state.endpoints.local.get(*index);

@@ -19,7 +19,7 @@ use super::{OutgoingRequest, Target, attempt_error::AttemptError, tally::Tally};
 use crate::{
     protocol::mesh_headers::{OFFER, ORIGINAL_PROTOCOL},
     snapshot::Priorities,
-    upstream::pool::{Login, Peer},
+    upstream::pool::Peer,
 };
 
 /// The offers of one request.
@@ -138,7 +138,7 @@ fn may_be_offer(target: &Target<'_>, request: &OutgoingRequest) -> bool {
         && request.head.method != Method::CONNECT
         && request.body.can_be_offered()
         // Another endpoint would not know the login.
-        && !Login::concerns(&request.head, &request.exchange)
+        && !request.has_login
 }
 
 pub(super) fn is_remote(priority: &Priority) -> bool {

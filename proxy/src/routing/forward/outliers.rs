@@ -1,14 +1,15 @@
 //! Feeds the results of attempts to outlier detection, and tells which endpoints it has ejected.
 //!
 //! An ejection moves all sessions of an endpoint. So where a service has sessions, the default detection counts the errors
-//! and timeouts of each session only once in a row. A connection that cannot be made counts every time.
+//! and timeouts of each session only once in a row, and [not at all](crate::upstream::sessions) if one client may have
+//! caused them all. A connection that cannot be made counts every time.
 
 use std::collections::BTreeMap;
 
 use isthmus_mesh::{
     model::{Algorithm, TrafficPolicy},
     name::ClusterName,
-    request::{outlier::RequestResult, priority::Scope, remarks::Remarks},
+    request::{internal::sessions::Session, outlier::RequestResult, priority::Scope, remarks::Remarks},
 };
 
 use super::Target;
@@ -65,19 +66,28 @@ impl Target<'_> {
     }
 
     /// Records the result of a request that may have reached the application, and so may have failed by its own fault.
+    /// `is_guarded`: the sidecar of the endpoint sends sessions away by itself.
     pub(super) fn observe_delivered(
         &self,
         stats: &EndpointStats,
         cluster: Option<&ClusterName>,
         result: RequestResult,
-        session: Option<u64>,
+        session: Option<Session>,
+        is_guarded: bool,
     ) {
         let policy = &self.policy.outlier_detection;
-        let counts_once = result != RequestResult::Success && policy.rules.is_none() && self.has_sessions();
-        // Requests without a key cannot be told apart, so they count as one session together with the new ones.
-        if !counts_once || stats.note_failed_session(session.unwrap_or(Remarks::NEW_SESSION), policy) {
-            self.observe(stats, cluster, result);
+        if result == RequestResult::Success {
+            if let Some(session) = session.filter(|_| policy.rules.is_none()) {
+                stats.note_served_session(session);
+            }
+        } else if policy.rules.is_none() && self.has_sessions() {
+            // Requests without a key cannot be told apart, so they count as one session together with the new ones.
+            let session = session.unwrap_or(Session { caller: 0, key: Remarks::NEW_SESSION, is_new: false });
+            if !stats.note_failed_session(session, policy, is_guarded) {
+                return;
+            }
         }
+        self.observe(stats, cluster, result);
     }
 
     /// Records a result. A DestinationRule limits the ejections among all endpoints, the default those in each cluster.

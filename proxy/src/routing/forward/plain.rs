@@ -107,7 +107,7 @@ async fn send_http1(
     head: &RequestHead,
     may_reuse: bool,
 ) -> AttemptResult {
-    let checkout = worker.pools.http1(to.key(), head, &request.exchange);
+    let checkout = worker.pools.http1(to.key(), head, &request.exchange, request.login());
     let connection = match may_reuse.then(|| checkout.idle()).flatten() {
         Some(connection) => connection,
         None => {

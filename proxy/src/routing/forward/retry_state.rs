@@ -19,10 +19,7 @@ use super::{
 use crate::{
     clock::now,
     protocol::mesh_headers::RESPONSE_FLAGS,
-    upstream::{
-        circuit_breaker::{CircuitBreaker, Counted},
-        pool::Login,
-    },
+    upstream::circuit_breaker::{CircuitBreaker, Counted},
 };
 
 /// Attempts of one request beyond its route's retries, including those that sent nothing.
@@ -68,7 +65,7 @@ impl RetryState {
         let retries = target.retries;
         let retry = retry::decide(retries, end, is_safe).ok_or(NoRetry::NotInPolicy)?;
         // The response still occupies the connection of the login, and on any other one the server would answer 401.
-        if matches!(end, AttemptEnd::Response(_)) && Login::concerns(&request.head, &request.exchange) {
+        if matches!(end, AttemptEnd::Response(_)) && request.has_login {
             return Err(NoRetry::Login);
         }
         if !request.body.reserve() {

@@ -17,6 +17,7 @@ use isthmus_mesh::{
     ending::Ending,
     request::{
         admission::Declined,
+        internal::sessions::Session,
         offer::{Cause, Offer},
         outlier::RequestResult,
         remarks::Remarks,
@@ -51,8 +52,8 @@ pub(super) struct Tally<'a> {
     worker: &'a Worker,
     target: &'a Target<'a>,
     request: &'a OutgoingRequest,
-    /// `None`: no hash binds the request to its endpoint.
-    session: Option<u64>,
+    /// `None`: the policy of the request does not hash.
+    session: Option<Session>,
     route: RouteClass,
     began: Duration,
     last: RefCell<Option<LastAttempt>>,
@@ -76,6 +77,17 @@ pub(super) struct LastAttempt {
     is_undecided: bool,
 }
 
+/// How far an attempt has got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    /// It has not reached the application, so its failure is not the fault of the request.
+    Failed,
+    /// It has reached an application whose sidecar keeps requests away while the application fails.
+    Guarded,
+    /// It may have reached an application, of which that is not known.
+    Unguarded,
+}
+
 struct Spill {
     from: Arc<UpstreamCluster>,
     has_returned: bool,
@@ -86,7 +98,7 @@ impl<'a> Tally<'a> {
         worker: &'a Worker,
         target: &'a Target<'a>,
         request: &'a OutgoingRequest,
-        session: Option<u64>,
+        session: Option<Session>,
     ) -> Self {
         let route = target.state.experience.lock().classify(RouteClass::of(request.head.target.path_and_query()));
         Self {
@@ -107,14 +119,17 @@ impl<'a> Tally<'a> {
     pub(super) fn first_offer(&self, is_required: bool) -> Option<(Offer, Remarks)> {
         self.may_spill.set(true);
         let experience = self.target.state.experience.lock();
+        // A request without a key is bound to no endpoint.
+        let session = self.session.filter(|session| session.key != Remarks::NEW_SESSION);
         // A long poll looks like a hang, and must not lose its session for that.
-        if self.session.is_some() && experience.is_never_answered(self.route) {
+        if session.is_some() && experience.is_never_answered(self.route) {
             return None;
         }
         let should_offer = is_required || experience.should_offer(self.route, self.began, fastrand::f64());
         should_offer.then(|| {
             let mut remarks = experience.first_remarks(self.route);
-            remarks.session = self.session;
+            remarks.session = session.map(|session| session.key);
+            remarks.is_new_session = session.is_some_and(|session| session.is_new);
             (experience.first_offer(self.route), remarks)
         })
     }
@@ -155,6 +170,7 @@ impl<'a> Tally<'a> {
             return;
         }
         let Some(began) = last.began.take() else { return };
+        let mut delivery = Delivery::Failed;
         let is_failure = match result.as_ref().map(|outcome| &outcome.response) {
             Ok(Ok(response)) => {
                 let ending = ending_of(response);
@@ -165,15 +181,20 @@ impl<'a> Tally<'a> {
                 // A full inbound pool does not show that the pod is broken, and one client can fill it.
                 let is_pool_full = self.target.policy.outlier_detection.rules.is_none()
                     && sidecar_failure(response) == Some(ResponseFlag::UpstreamOverflow);
+                if sidecar_failure(response) != Some(ResponseFlag::UpstreamConnectionFailure) {
+                    delivery = if declines_by_itself { Delivery::Guarded } else { Delivery::Unguarded };
+                }
                 if !last.is_undecided && !is_excused && !is_pool_full {
                     let policy = &self.target.policy.outlier_detection;
                     let status = response.status.as_u16();
-                    let is_delivered = sidecar_failure(response) != Some(ResponseFlag::UpstreamConnectionFailure);
                     self.observe(
                         last,
                         RequestResult::of_response(status, || grpc_status_of(response), policy),
-                        is_delivered,
+                        delivery,
                     );
+                }
+                if let Some(session) = self.reported_session().filter(|_| !ending.is_failure() && !last.is_undecided) {
+                    last.cluster.note_served_session(session);
                 }
                 ending.is_failure()
             }
@@ -181,12 +202,14 @@ impl<'a> Tally<'a> {
             Err(error) if error.is_stale_connection() || error.is_overflow || error.is_diverted() => return,
             Err(error) if error.path_lost || error.is_path_silent => true,
             Ok(Err(_)) | Err(_) => {
-                let is_delivered = !result.as_ref().is_err_and(|error| !error.is_sent);
-                self.observe(last, RequestResult::NoResponse, is_delivered);
+                if !result.as_ref().is_err_and(|error| !error.is_sent) {
+                    delivery = Delivery::Unguarded;
+                }
+                self.observe(last, RequestResult::NoResponse, delivery);
                 true
             }
         };
-        self.record_attempt(last, is_failure, began);
+        self.record_attempt(last, is_failure, delivery, began);
     }
 
     /// Counts that the endpoint of the last attempt has declined it.
@@ -238,10 +261,11 @@ impl<'a> Tally<'a> {
             let is_silent =
                 self.is_remote(last) && self.worker.shared.path_state(&last.cluster.cluster) >= PathState::Overdue;
             let was_connecting = self.target.details.is_some_and(|details| details.attempted_peer.borrow().is_none());
+            let delivery = if was_connecting || is_silent { Delivery::Failed } else { Delivery::Unguarded };
             if is_unanswered && !is_silent && (is_timed_out || was_connecting || self.target.counts_aborts()) {
-                self.observe(last, RequestResult::NoResponse, !was_connecting);
+                self.observe(last, RequestResult::NoResponse, delivery);
             }
-            self.record_attempt(last, is_unanswered, began);
+            self.record_attempt(last, is_unanswered, delivery, began);
         }
         self.record_request(last.as_ref(), if is_unanswered { Ending::Unanswered } else { Ending::Success }, now);
         if self.spill.borrow().is_some() {
@@ -338,19 +362,26 @@ impl<'a> Tally<'a> {
         attempt.cluster.cluster != self.worker.shared.config.common.cluster
     }
 
-    fn observe(&self, attempt: &LastAttempt, result: RequestResult, is_delivered: bool) {
+    fn observe(&self, attempt: &LastAttempt, result: RequestResult, delivery: Delivery) {
         let Some(endpoint) = &attempt.endpoint else { return };
         let cluster = self.is_remote(attempt).then_some(&attempt.cluster.cluster);
-        if is_delivered {
-            self.target.observe_delivered(endpoint, cluster, result, self.session);
-        } else {
+        if delivery == Delivery::Failed {
             self.target.observe(endpoint, cluster, result);
+        } else {
+            self.target.observe_delivered(endpoint, cluster, result, self.session, delivery == Delivery::Guarded);
         }
     }
 
-    /// The results of a mirrored copy are not reported, so that they cannot fail the service over.
-    fn record_attempt(&self, attempt: &LastAttempt, is_failure: bool, began: Duration) {
-        if !self.target.is_mirror {
+    /// Returns the session, unless the request is a mirrored copy, which the load report leaves out.
+    fn reported_session(&self) -> Option<Session> {
+        self.session.filter(|_| !self.target.is_mirror)
+    }
+
+    /// Neither the results of a mirrored copy nor the repeated failures of one session are reported as attempts, so that they
+    /// cannot fail the service over. The failures still show among the requests.
+    fn record_attempt(&self, attempt: &LastAttempt, is_failure: bool, delivery: Delivery, began: Duration) {
+        let suspect = self.reported_session().filter(|_| is_failure && delivery != Delivery::Failed);
+        if !self.target.is_mirror && suspect.is_none_or(|session| attempt.cluster.note_failed_session(session)) {
             let wait = Upload::wait(self.target.upload, now().saturating_sub(began));
             attempt.cluster.record_attempt(self.worker.number, is_failure, wait.duration());
         }

@@ -43,9 +43,15 @@ struct Own<'a> {
 }
 
 impl<'a> Checkout<'a> {
-    pub(super) fn new(pool: Rc<SharedPool>, key: PoolKey, head: &'a RequestHead, exchange: &'a Exchange) -> Self {
+    pub(super) fn new(
+        pool: Rc<SharedPool>,
+        key: PoolKey,
+        head: &'a RequestHead,
+        exchange: &'a Exchange,
+        login: Option<Login<'a>>,
+    ) -> Self {
         let settings = key.settings().cloned();
-        let own = Login::of(head, exchange).map(|login| {
+        let own = login.map(|login| {
             // A client that is logged in holds a worker of the server without the mesh too, so it does not give way.
             let empty = || match pool.accept_queue {
                 Some(_) => Dedicated::to_server(Box::new(|| ())),

@@ -36,7 +36,8 @@ struct State {
     /// True once a client that has the connection to itself has sent credentials.
     has_login: Cell<bool>,
     seed: u64,
-    /// The services and subsets to which weighted routes have led.
+    /// The services and subsets to which weighted routes have led. The seed cannot replace them, because any choice that
+    /// follows the weights has to move some logins when the weights change.
     destinations: RefCell<VecDeque<(ServiceName, Option<String>)>>,
     local: RefCell<VecDeque<(PoolKey, Dedicated)>>,
     remote: RefCell<VecDeque<(RemotePoolKey, Rc<RemoteConnection>)>>,
@@ -67,20 +68,22 @@ impl<'a> Login<'a> {
     /// Returns true if a request has credentials for its connection, or follows one that had.
     pub(crate) fn concerns(head: &RequestHead, exchange: &Exchange) -> bool {
         let follows_login = || exchange.connection_state::<State>().is_some_and(|state| state.has_login.get());
-        has_credentials(head) || !exchange.is_connection_shared() && follows_login()
+        !exchange.is_connection_shared() && follows_login() || has_credentials(head)
     }
 
     /// Returns the login of a request, and remembers it for the later requests of the client's connection.
     pub(crate) fn of(head: &RequestHead, exchange: &'a Exchange) -> Option<Self> {
-        if !Self::concerns(head, exchange) {
-            return None;
-        }
+        Self::concerns(head, exchange).then(|| Self::on(exchange))
+    }
+
+    /// Does the same for a request that is known to have a login.
+    pub(crate) fn on(exchange: &'a Exchange) -> Self {
         let state = exchange.connection_state_or_default::<State>();
         let is_shared = exchange.is_connection_shared();
         if let Some(state) = state.filter(|_| !is_shared) {
             state.has_login.set(true);
         }
-        Some(Self { state, is_shared })
+        Self { state, is_shared }
     }
 
     /// Returns what takes the place of chance in the choice of a cluster, so that the requests of a login keep their way.

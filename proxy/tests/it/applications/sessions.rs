@@ -71,6 +71,45 @@ async fn a_client_without_cookies_moves_no_session() {
 }
 
 #[tokio::test]
+async fn a_client_that_invents_keys_moves_no_session() {
+    let mesh = YamlMesh::start(&policy("details", BY_HEADER)).await;
+    for client in [&mesh.clients("details")[0], &mesh.clients("details")[3]] {
+        let before = homes(client, &[]).await;
+        for key in 0..40 {
+            // Errors at only one endpoint do not look like a fault that all endpoints share.
+            visit(client, &format!("invented-{key}"), &[("x-status-details-v1", "500")]).await;
+        }
+        assert_eq!(homes(client, &[]).await, before, "{client:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_load_report_counts_the_errors_of_many_sessions_and_not_those_of_one() {
+    let mesh = YamlMesh::start(&policy("ratings", BY_HEADER)).await;
+    let client = mesh.clients("ratings").remove(0);
+    let control = &mesh.east.fake_control;
+    let errors_among = |failed| {
+        eventually("all failed requests are reported", move || async move {
+            let report = control.load_report("bookinfo/ratings", "east");
+            let is_complete = report.calls.as_ref().is_some_and(|calls| calls.failed == failed);
+            if is_complete { Ok(report.errors) } else { Err(format!("{report:?}")) }
+        })
+    };
+    for _ in 0..2 {
+        homes(&client, &[]).await;
+    }
+    for key in 0..20 {
+        visit(&client, "visitor-0", &[("x-status", "500")]).await;
+        visit(&client, &format!("invented-{key}"), &[("x-status", "500")]).await;
+    }
+    assert_eq!(errors_among(40).await, 3);
+    for visitor in 1..=20 {
+        visit(&client, &format!("visitor-{visitor}"), &[("x-status", "500")]).await;
+    }
+    assert_eq!(errors_among(60).await, 23);
+}
+
+#[tokio::test]
 async fn the_aborts_of_one_session_move_no_other() {
     let mut mesh = YamlMesh::start("").await;
     for outliers in ["", ", outlierDetection: {consecutive5xxErrors: 1}"] {

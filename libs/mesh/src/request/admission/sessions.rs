@@ -6,27 +6,22 @@
 
 use std::time::Duration;
 
-use crate::request::{offer::Decline, route_latency::is_overdue};
+use crate::request::{
+    internal::sessions::{Session, SessionLog},
+    offer::Decline,
+    remarks::Remarks,
+    route_latency::is_overdue,
+};
 
-/// The different sessions that have to go unserved in a row.
-const BROKEN_FROM: usize = 5;
-/// The sessions that are remembered. Those that only wait must leave room for those that fail.
-const MAX_SESSIONS: usize = 4 * BROKEN_FROM;
 /// A shorter wait may be a pause of the application's runtime.
 const MIN_WAIT: Duration = Duration::from_secs(2);
 /// A pod with few sessions never has enough of them to prove that it hangs. So a single session may leave, alone, once this
 /// many of its requests have got no answer while no other session was served.
 const UNANSWERED_OF_ONE: u32 = 16;
 
-/// The sessions that have called since the last one was served.
+/// The sessions that were served, and those that have called since.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sessions(Vec<Unserved>);
-
-#[derive(Clone, Copy, Debug)]
-struct Unserved {
-    session: u64,
-    state: State,
-}
+pub(super) struct Sessions(SessionLog<State>);
 
 #[derive(Clone, Copy, Debug)]
 enum State {
@@ -36,49 +31,49 @@ enum State {
 
 impl Sessions {
     /// Notes that a request waits for the application. Its caller may never give up, so the wait itself has to count.
-    pub(super) fn wait(&mut self, session: u64, usual: Duration, now: Duration) {
-        self.entry(session, State::Waits { since: now, usual });
+    pub(super) fn wait(&mut self, session: Session, usual: Duration, now: Duration) {
+        self.0.entry(session, State::Waits { since: now, usual });
     }
 
     /// Notes that the application has begun a response, and so does not hang.
     pub(super) fn end_waits(&mut self) {
-        self.0.retain(|one| matches!(one.state, State::Failed { .. }));
+        self.0.retain(|state| matches!(state, State::Failed { .. }));
     }
 
     /// Notes that the application has served a session.
-    pub(super) fn succeed(&mut self) {
-        self.0.clear();
+    pub(super) fn succeed(&mut self, session: Session) {
+        self.0.serve(session);
     }
 
     /// Notes that a request has got an error, or no answer at all.
-    pub(super) fn fail(&mut self, session: u64, is_unanswered: bool) {
-        let Some(state) = self.entry(session, State::Failed { unanswered: 0 }) else { return };
+    pub(super) fn fail(&mut self, session: Session, is_unanswered: bool) {
+        let Some(state) = self.0.entry(session, State::Failed { unanswered: 0 }) else { return };
         let earlier = if let State::Failed { unanswered } = *state { unanswered } else { 0 };
         *state = State::Failed { unanswered: earlier.saturating_add(u32::from(is_unanswered)) };
     }
 
     /// Returns true if a session whose request is declined should go elsewhere.
-    pub(super) fn may_leave(&self, session: u64, decline: &Decline, now: Duration) -> bool {
-        let is_failed = |one: &&Unserved| match one.state {
+    pub(super) fn may_leave(&self, session: Session, decline: &Decline, now: Duration) -> bool {
+        let is_failure = |state: &State| match *state {
             State::Waits { since, usual } => {
                 let waited = now.saturating_sub(since);
                 waited >= MIN_WAIT && is_overdue(waited, usual)
             }
             State::Failed { .. } => true,
         };
-        let is_stuck = |one: &Unserved| {
-            one.session == session && matches!(one.state, State::Failed { unanswered: UNANSWERED_OF_ONE.. })
-        };
+        let own = self.0.state(session);
+        let is_broken = self.0.evidence(is_failure).is_some_and(|evidence| {
+            // What a single caller meets moves only its own sessions. It may be a front end, and have all of them.
+            let concerns_caller = evidence.only_caller.is_none_or(|caller| caller == session.caller);
+            // Keys that may be invented move a session only if it has no state here, or has met the fault itself.
+            let concerns_session =
+                evidence.hits_served_sessions || !self.0.has_served(session) || own.is_some_and(is_failure);
+            concerns_caller && concerns_session
+        });
+        let is_stuck = matches!(own, Some(State::Failed { unanswered: UNANSWERED_OF_ONE.. }));
         // All new visitors share one number, so that does not stand for a single session.
-        let may_leave_alone = session != super::Remarks::NEW_SESSION && decline.answers_nothing();
-        self.0.iter().filter(is_failed).count() >= BROKEN_FROM || may_leave_alone && self.0.iter().any(is_stuck)
-    }
-
-    fn entry(&mut self, session: u64, state: State) -> Option<&mut State> {
-        if self.0.len() < MAX_SESSIONS && self.0.iter().all(|one| one.session != session) {
-            self.0.push(Unserved { session, state });
-        }
-        self.0.iter_mut().find(|one| one.session == session).map(|one| &mut one.state)
+        let may_leave_alone = session.counted_key() != Remarks::NEW_SESSION && decline.answers_nothing();
+        is_broken || may_leave_alone && is_stuck
     }
 }
 

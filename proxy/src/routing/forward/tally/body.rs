@@ -44,22 +44,27 @@ impl Tally<'_> {
                 _ => return,
             };
             if ending.is_failure() && !is_mirror {
-                last.cluster.record_late_failure(worker, ending);
+                last.cluster.record_late_failure(worker, ending, session);
             } else if is_rejected && !is_mirror {
                 last.cluster.record_rejection(worker, Rejection::Rejected);
+            }
+            if let Some(session) = session.filter(|_| !ending.is_failure() && !is_mirror) {
+                last.cluster.note_served_session(session);
             }
             if ending == Ending::Error && declines_by_itself && !blames(&state, &last) {
                 return;
             }
-            let has_effect =
-                |endpoint: &&Arc<EndpointStats>| ending.is_failure() || counts_successes || endpoint.has_failures();
+            let has_effect = |endpoint: &&Arc<EndpointStats>| {
+                ending.is_failure() || counts_successes || session.is_some() || endpoint.has_failures()
+            };
             if let Some(endpoint) = last.endpoint.as_ref().filter(has_effect) {
                 let hops = HopRecorder::default();
                 let target = Target::new(&state, scope, subset.as_deref(), port, &hops);
                 let result = if ending.is_failure() { RequestResult::Failure } else { RequestResult::Success };
                 let is_abort = ending.is_failure() && matches!(event, BodyEvent::Abandoned { .. });
                 if !is_abort || target.counts_aborts() {
-                    target.observe_delivered(endpoint, is_remote.then_some(&last.cluster.cluster), result, session);
+                    let cluster = is_remote.then_some(&last.cluster.cluster);
+                    target.observe_delivered(endpoint, cluster, result, session, declines_by_itself);
                 }
             }
         }

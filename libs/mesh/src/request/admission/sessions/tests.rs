@@ -1,4 +1,4 @@
-//! The sessions of one caller on one route, at one pod.
+//! The sessions on one route, at one pod.
 
 use std::time::Duration;
 
@@ -19,6 +19,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 struct Pod {
     admission: Admission,
     now: Duration,
+    /// The caller of the next requests.
+    caller: CallerId,
+    /// True if the next requests get their cookie only now.
+    is_new_session: bool,
 }
 
 impl Pod {
@@ -34,8 +38,9 @@ impl Pod {
     fn offer(&mut self, session: u64, is_final: bool) -> Result<Ticket, Declined> {
         let route = Some(RouteClass::of(b"/cart"));
         let offer = Some(Offer::default());
-        let arrival = Arrival { caller: CallerId(1), is_foreign: false, route, is_upload: false, offer };
-        let remarks = Remarks { session: Some(session), is_final, ..Remarks::default() };
+        let arrival = Arrival { caller: self.caller, is_foreign: false, route, is_upload: false, offer };
+        let remarks =
+            Remarks { session: Some(session), is_new_session: self.is_new_session, is_final, ..Remarks::default() };
         self.admission.admit(&arrival, remarks, self.now, 0.5)
     }
 
@@ -105,4 +110,42 @@ fn sessions_leave_a_pod_that_hangs_although_nobody_gives_up() {
         })
     };
     assert_eq!([1, 4, 5, 30].map(leaves), [false, false, true, true]);
+}
+
+#[test]
+fn invented_keys_move_no_session_that_the_pod_has_served() {
+    for ending in [Ending::Error, Ending::Unanswered] {
+        let mut pod = Pod::healthy();
+        pod.is_new_session = true;
+        assert!(pod.serves(77, Ending::Success));
+        pod.is_new_session = false;
+        for invented in 1_000..1_100 {
+            pod.serves(invented, ending);
+        }
+        assert!((1..30).chain([77]).all(|session| pod.deliver(session).is_some()), "{ending:?}");
+    }
+}
+
+#[test]
+fn a_session_leaves_at_its_first_failure_if_the_pod_has_failed_five_new_ones() {
+    let mut pod = Pod::healthy();
+    assert_eq!((1_000..1_100).find(|session| !pod.serves(*session, Ending::Error)), Some(1_005));
+    assert!(pod.serves(1, Ending::Error));
+    assert!(pod.deliver(1).is_none());
+}
+
+#[test]
+fn the_sessions_of_one_caller_move_those_of_another_only_once_that_fails_too() {
+    let mut pod = Pod::healthy();
+    pod.caller = CallerId(2);
+    // The requests hang, and so fill the queue that all callers share.
+    assert!((0..100).any(|request| {
+        pod.now += PATIENCE / 10;
+        pod.deliver(1 + request % 5).is_none()
+    }));
+    pod.caller = CallerId(3);
+    assert!(pod.offer(20, false).is_err());
+    assert!(pod.deliver(20).is_some());
+    pod.now += PATIENCE * 3;
+    assert!(pod.deliver(21).is_none());
 }
