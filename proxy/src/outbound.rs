@@ -25,7 +25,7 @@ use crate::{
         grpc_web::Translation,
     },
     protocol::{
-        headers::add_missing_host,
+        headers::{add_missing_host, is_from_envoy},
         response::{Guard, Measurement, OnEnd, Pending, error_response, record_at_end, refuse_request, unknown_peer},
     },
     routing::{
@@ -60,6 +60,10 @@ pub(crate) async fn serve(
     downstream: Rc<Downstream>,
     mut request: Request,
 ) -> Response {
+    // The clients of the cluster proxy have no sidecar of this mesh, but they may have one of Istio's.
+    if worker.shared.config.cluster_proxy && is_from_envoy(&request.head.headers) {
+        request.exchange.mark_connection_shared();
+    }
     let info = RequestInfo::begin(&worker, downstream, &mut request);
     if let ClientEntry::Static(upstream) = &*entry {
         return passthrough::to_address(&worker, info, upstream, &worker.shared.passthrough, request).await;

@@ -16,6 +16,7 @@ use isthmus_wire::tunnel::Metadata;
 
 use super::application::{Application, CalledService, application_at, application_of_service};
 use crate::{
+    protocol::headers::is_from_envoy,
     security::{Arrival, Client, Reason},
     telemetry::{Record, Reporter, details::Downstream},
     upstream::pool::{Login, Peer},
@@ -74,8 +75,12 @@ impl Caller {
 
     /// Returns true if it is a proxy that may send the requests of other clients on the connection of this request.
     pub(super) fn shares_connection(&self, request: &Request) -> bool {
+        if !self.is_authenticated() {
+            // A sidecar of Istio's sends plaintext if a DestinationRule says so.
+            return is_from_envoy(&request.head.headers);
+        }
         let is_dedicated = self.peer.speaks_http1_v3 && Login::concerns(&request.head, &request.exchange);
-        self.is_authenticated() && !self.peer.passes_bytes && !is_dedicated
+        !self.peer.passes_bytes && !is_dedicated
     }
 
     /// Tells the security checks how its call arrives.

@@ -1,6 +1,7 @@
 //! Requests at an ingress. Each one is decided by the servers that are in force when it arrives.
 
 mod filtering;
+mod sharing;
 
 use std::{
     cell::{Cell, RefCell},
@@ -23,7 +24,7 @@ use isthmus_mesh::{
 use isthmus_runtime::slots::Slot;
 use tokio::time::sleep;
 
-use self::filtering::Filtering;
+use self::{filtering::Filtering, sharing::Opener};
 use super::{
     drain,
     headers::{self, Peer},
@@ -91,6 +92,8 @@ pub(super) struct Connection {
     session: Option<Rc<Session>>,
     slot: Rc<Slot>,
     requests: Cell<u64>,
+    /// It is known from the first request on.
+    opener: Cell<Opener>,
     last_visit: RefCell<LastVisit>,
 }
 
@@ -124,6 +127,7 @@ impl Connection {
             session,
             slot,
             requests: Cell::new(0),
+            opener: Cell::default(),
             last_visit: RefCell::default(),
         })
     }
@@ -175,6 +179,10 @@ impl Connection {
     async fn respond(self: Rc<Self>, mut request: Request) -> Response {
         if self.requests.get() == 0 {
             self.slot.mark_used();
+            self.opener.set(Opener::of(&self.worker.shared.snapshot.load(), &self.peer, &request.head.headers));
+        }
+        if self.opener.get().shares_connection(&request.head.headers) {
+            request.exchange.mark_connection_shared();
         }
         self.requests.set(self.requests.get() + 1);
         let table = self.worker.shared.servers.table.load_full();

@@ -22,6 +22,11 @@ pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// The header in which an ingress names its client.
 pub(crate) const EXTERNAL_ADDRESS: &str = "x-envoy-external-address";
 
+/// Returns true if a request has passed Envoy, which sends the requests of many clients on one connection.
+pub(crate) fn is_from_envoy(headers: &Headers) -> bool {
+    headers.contains("x-envoy-attempt-count")
+}
+
 /// The head of a request as text.
 pub(crate) struct HeadText<'a> {
     head: &'a RequestHead,

@@ -1,5 +1,7 @@
 //! A connection on which a user has logged in, as with NTLM, belongs to that user's connection.
 
+mod gateways;
+
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
