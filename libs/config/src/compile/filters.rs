@@ -1,6 +1,7 @@
 //! Compiles RateLimits, EnvoyFilters and TrafficExtensions into the filters of each namespace. An object applies whole or
 //! not at all.
 
+mod candidate;
 mod denial;
 pub(super) mod envoy_filter;
 mod fallbacks;
@@ -15,12 +16,9 @@ mod traffic_extension;
 
 use std::collections::BTreeMap;
 
-use isthmus_mesh::{
-    json_size::json_size,
-    model::{Resource, filter::Filters},
-};
+use isthmus_mesh::model::{Resource, filter::Filters};
 
-use self::targets::AtIngress;
+use self::candidate::{Candidate, MAX_BYTES, MAX_SHARED_BYTES};
 use super::{
     finding::Kind,
     inputs::{located::Located, mesh_config::mesh_config, root_namespaces::RootNamespaces},
@@ -28,11 +26,6 @@ use super::{
     shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::{Body, guard::consequence};
-
-/// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
-const MAX_BYTES: usize = 512 * 1024;
-/// Bytes of the guards that all namespaces have for the shared ingress. No namespace can use more than [`MAX_BYTES`] of it.
-const MAX_SHARED_BYTES: usize = 8 << 20;
 
 pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let config = mesh_config(sources.objects, &mut vec![]).unwrap_or(&sources.local_cluster.mesh_config);
@@ -44,59 +37,37 @@ pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     // The guards for the shared ingress are sent with the filters of the mesh, but count for the namespace that wrote them.
     let mut bytes_by_namespace = BTreeMap::<Option<&str>, usize>::new();
     let mut shared_bytes_by_namespace = BTreeMap::<&str, usize>::new();
-    let mut shared_bytes = 0;
     let called_clusters = scripts::quoted_texts(objects.iter().copied());
+    let candidate = |located| Candidate::new(located, &roots, &called_clusters, sources, &mut output.findings);
+    let candidates: Vec<_> = objects.iter().copied().map(candidate).collect();
+    let admitted = candidate::admit_to_shared_ingress(&candidates);
     let mut with_scripts = vec![];
     let mut positions = vec![];
-    for located in objects {
+    for (Candidate { located, at_ingress, compiled }, is_admitted) in candidates.into_iter().zip(admitted) {
         let own = located.namespace();
         let namespace = targets::namespace(located, &roots);
         let filters = namespaces.entry(namespace).or_default();
-        let mut at_ingress = AtIngress::new(located, &roots, &sources.reader);
-        output.findings.extend(at_ingress.as_mut().and_then(|own| own.overreach.take()));
         let at_ingress = at_ingress.as_ref();
         let bytes = match at_ingress {
             Some(_) => shared_bytes_by_namespace.entry(own).or_default(),
             None => bytes_by_namespace.entry(namespace).or_default(),
         };
-        if located.object.source.is_partial {
+        let Some(compiled) = compiled else {
             denial::add(located, at_ingress, sources.objects, filters, bytes);
             continue;
-        }
-        let compiled = match &located.object.body {
-            Body::RateLimit(spec) => Ok(rate_limit::filters(located, spec)),
-            Body::EnvoyFilter(spec) => {
-                let compiled = envoy_filter::filters(located, spec, &called_clusters, &mut output.findings);
-                compiled.and_then(|filters| {
-                    if !roots.contains(own) {
-                        process_access::check_log_files(&filters)?;
-                        output.findings.extend(process_access::report_ambient_pods(located, &filters, sources));
-                    }
-                    Ok(scripts::complete(located, filters))
-                })
-            }
-            Body::TrafficExtension(spec) => {
-                let mut compiled = traffic_extension::filters(located, spec, sources.objects, &mut output.findings);
-                for filter in &mut compiled {
-                    filter.conditions.extend(at_ingress.into_iter().flat_map(|own| own.conditions.iter().cloned()));
-                }
-                Ok(scripts::complete(located, compiled))
-            }
-            _ => continue,
         };
-        let refusal = match compiled.map(|new| (json_size(&new), new)) {
+        let refusal = match compiled {
             Err(refusal) => Some(refusal),
             Ok((size, _)) if *bytes + size > MAX_BYTES => {
                 let reason = format!("with it, the filters of {own} exceed {} KiB; use fewer rules", MAX_BYTES / 1024);
                 Some(("spec".into(), reason))
             }
-            Ok((size, _)) if at_ingress.is_some() && shared_bytes + size > MAX_SHARED_BYTES => {
+            Ok(_) if at_ingress.is_some() && !is_admitted => {
                 let limit = MAX_SHARED_BYTES >> 20;
                 Some(("spec".into(), format!("with it, the guards for all Gateways exceed {limit} MiB; use fewer")))
             }
             Ok((size, new)) => {
                 *bytes += size;
-                shared_bytes += at_ingress.map_or(0, |_| size);
                 if new.iter().any(|filter| filter.action.is_of_scripts()) {
                     let ambient = namespace.and_then(|_| script_coverage::report_ambient_pods(located, &new, sources));
                     output.findings.extend(ambient);

@@ -20,7 +20,7 @@ use isthmus_mesh::{
 
 pub(crate) use self::index::IngressIndex;
 use self::{
-    hosts::{Hosts, report_faults},
+    hosts::{Hosts, TOO_LARGE, report_faults},
     rules::{default_hosts, host_of, server_names},
 };
 use super::{credentials::Secrets, proxies, server_tls::TlsCompiler};
@@ -66,12 +66,19 @@ pub(crate) fn compile(
         }
     }
     let needed = https.iter().flat_map(|server| &server.hosts).chain(&owned).cloned().collect();
-    let mut hosts = Hosts::new(sources, &index.parts(reader, needed), &owned, &mut output.findings);
+    let hosts = Hosts::new(sources, &index.parts(reader, needed), &owned, &mut output.findings);
     let plain = hosts.virtual_hosts(&owned);
     let names = plain.iter().flat_map(|host| host.hosts.clone()).collect();
     let mut servers = vec![Server { port: 80, hosts: names, routes: ServerRoutes::Http(plain), ..Server::default() }];
     let secrets = Secrets::new(sources);
-    servers.extend(https.into_iter().filter_map(|server| server.compile(&secrets, &mut hosts, output)));
+    let admitted = hosts.admit_copies(https.iter().map(|server| (server.item.located.namespace(), &server.hosts)));
+    for (server, fits) in https.into_iter().zip(admitted) {
+        if fits {
+            servers.extend(server.compile(&secrets, &hosts, output));
+        } else {
+            output.findings.push(server.item.finding(Kind::Invalid, "hosts", TOO_LARGE.into()));
+        }
+    }
     let mut selector = sources.own_gateways().ingress.labels.clone();
     selector.retain(|label, _| label == "istio");
     let services = proxies::target_ports(sources, SYSTEM_NAMESPACE, &selector, &[80, 443], |_, _| ());
@@ -143,14 +150,8 @@ struct HttpsServer<'a> {
 }
 
 impl HttpsServer<'_> {
-    fn compile(self, secrets: &Secrets<'_>, hosts: &mut Hosts, output: &mut SharedOutput) -> Option<Server> {
-        let routes = match hosts.for_https(&self.hosts) {
-            Ok(virtual_hosts) => ServerRoutes::Http(virtual_hosts),
-            Err(reason) => {
-                output.findings.push(self.item.finding(Kind::Invalid, "hosts", reason.into()));
-                return None;
-            }
-        };
+    fn compile(self, secrets: &Secrets<'_>, hosts: &Hosts, output: &mut SharedOutput) -> Option<Server> {
+        let routes = ServerRoutes::Http(hosts.virtual_hosts(&self.hosts));
         let namespace = self.item.located.namespace();
         let accounts = &[INGRESS_ACCOUNT];
         let mut compiler = TlsCompiler { secrets, namespace, accounts, credentials: vec![], problems: vec![] };

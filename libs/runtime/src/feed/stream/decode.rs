@@ -10,7 +10,8 @@ use super::{
     Refusals,
 };
 
-/// The most resources that are kept. No mesh has that many, and they still fit into memory.
+/// The most resources that are kept. They still fit into memory. Control divides a slightly lower limit among the
+/// namespaces, so only a control plane of an earlier release reaches this one.
 const MAX_RESOURCES: usize = 200_000;
 
 /// What a message changes.
@@ -27,15 +28,18 @@ pub(super) fn decode(response: FeedResponse, known: &Entries) -> Message {
     removals.extend(others_in(&complete, &sent, known));
     let mut upserts = vec![];
     let mut refusals = vec![];
-    let capacity = MAX_RESOURCES.saturating_sub(known.len());
+    let mut room = MAX_RESOURCES.saturating_sub(known.len());
     for resource in sent {
-        let parsed = if upserts.len() < capacity { parse(&resource) } else { Err("too many resources".to_owned()) };
+        // A new version needs no room. Otherwise the limit would freeze the endpoints and policies of all namespaces.
+        let is_new = known.get(&resource.key).is_none();
+        let fits = !is_new || room > 0;
+        room = room.saturating_sub(usize::from(is_new));
+        let parsed = if fits { parse(&resource) } else { Err("too many resources".to_owned()) };
         match parsed {
             Ok(upsert) => upserts.push(upsert),
             Err(reason) => {
                 // Beyond the limit, stand-ins for services would take the room that their resources were refused.
-                let has_room = upserts.len() < capacity || !stand_in::is_of_service(&resource.key);
-                if has_room && known.get(&resource.key).is_none() {
+                if is_new && (fits || !stand_in::is_of_service(&resource.key)) {
                     upserts.extend(stand_in::denial(&resource.key, &resource.body).and_then(unversioned));
                 }
                 refusals.push((resource.key, reason));
@@ -109,6 +113,21 @@ mod tests {
         let upserts = vec![wire::Resource { key: "drained".into(), version: 2, body: body.to_vec().into() }];
         let message = decode(FeedResponse { upserts, partial: true, ..FeedResponse::default() }, &Entries::default());
         assert_eq!(message.upserts[0].body.json(), body);
+    }
+
+    #[test]
+    fn a_client_at_its_limit_still_takes_new_versions() {
+        let mut known = Entries::default();
+        for number in 0..MAX_RESOURCES {
+            known.insert(Entry { version: 1, body: Body::new(&format!("transit/shop/s{number}"), b"{}") });
+        }
+        let upserts = ["shop/s0", "shop/new"].map(|name| {
+            let body = format!(r#"{{"kind": "transitExclusion", "service": "{name}", "clusters": []}}"#);
+            wire::Resource { key: format!("transit/{name}"), version: 2, body: body.into_bytes().into() }
+        });
+        let message = decode(FeedResponse { upserts: upserts.into(), ..FeedResponse::default() }, &known);
+        assert_eq!(&*message.upserts[0].key, "transit/shop/s0");
+        assert_eq!(message.refusals[0].0, "transit/shop/new");
     }
 
     #[test]

@@ -30,7 +30,7 @@ use crate::{
 
 /// The most bytes of routes in all servers of a resource. A proxy reads messages of up to 16 MiB.
 const MAX_BYTES: usize = 12 << 20;
-const TOO_LARGE: &str =
+pub(super) const TOO_LARGE: &str =
     "the routes of the Ingresses that are sent together have reached the limit of 12 MiB; move some to a Gateway";
 
 /// A route with the Ingress that has it.
@@ -39,7 +39,7 @@ type Owned<'a> = (HttpRoute, &'a Located);
 /// The routes of each host, with their size in the feed.
 pub(super) struct Hosts {
     routes: BTreeMap<String, (Vec<HttpRoute>, usize)>,
-    /// The size of the routes that servers have got.
+    /// The size of the routes without their copies for TLS.
     bytes: usize,
 }
 
@@ -88,14 +88,14 @@ impl Hosts {
         hosts.iter().filter_map(|host| self.virtual_host(host)).collect()
     }
 
-    /// Returns the routes of some hosts for a server with TLS, if the resource has room for another copy.
-    pub(super) fn for_https(&mut self, hosts: &BTreeSet<String>) -> Result<Vec<VirtualHost>, &'static str> {
-        let size: usize = hosts.iter().filter_map(|host| self.routes.get(host)).map(|(_, size)| size).sum();
-        if self.bytes + size > MAX_BYTES {
-            return Err(TOO_LARGE);
-        }
-        self.bytes += size;
-        Ok(self.virtual_hosts(hosts))
+    /// Says for each server with TLS, which is given by its namespace and its hosts, whether the resource has room for its
+    /// copy of their routes.
+    pub(super) fn admit_copies<'a>(&self, servers: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>) -> Vec<bool> {
+        let size = |hosts: &BTreeSet<String>| -> usize {
+            hosts.iter().filter_map(|host| self.routes.get(host)).map(|(_, size)| size).sum()
+        };
+        let sizes = servers.map(|(namespace, hosts)| (namespace, size(hosts)));
+        fair_share::admit(sizes, MAX_BYTES.saturating_sub(self.bytes))
     }
 
     fn virtual_host(&self, host: &str) -> Option<VirtualHost> {
