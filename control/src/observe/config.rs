@@ -152,14 +152,13 @@ impl ConfigTracker {
             let (kind, name) = of_api_server.unwrap_or(("File", file));
             (kind.to_owned(), name.to_owned())
         });
-        let objects = self.last.objects.get(file);
+        let objects = self.last.objects.get(file).into_iter().flat_map(|objects| objects.iter());
+        let stand_ins: Vec<_> = objects.map(AsRef::as_ref).filter(|object| is_stand_in(object)).collect();
         let note = match findings.iter().find(|finding| finding.kind == Kind::DeniesAll && finding.file == *file) {
-            Some(_) if objects.is_some_and(|objects| objects.iter().any(|object| is_stand_in(object))) => {
-                "it may have policies, so all requests to the workloads of this cluster are denied"
-            }
-            Some(denial) => &denial.reason,
-            None if is_active => "its last good version is in force",
-            None => "no version of it is in force",
+            Some(_) if !stand_ins.is_empty() => denial_of_unopened(&stand_ins),
+            Some(denial) => denial.reason.clone(),
+            None if is_active => "its last good version is in force".to_owned(),
+            None => "no version of it is in force".to_owned(),
         };
         Some(ConfigObject {
             kind,
@@ -171,7 +170,7 @@ impl ConfigTracker {
             last_good_ms: self.accepted_ms.get(file).copied(),
             faults: errors.iter().take(MAX_FAULTS).map(|error| fault(error, FaultLevel::Error)).collect(),
             excerpt: document.and_then(|document| document.excerpt(*line)),
-            note: Some(note.into()),
+            note: Some(note),
         })
     }
 
@@ -196,6 +195,13 @@ impl ConfigTracker {
             ..ConfigObject::default()
         }
     }
+}
+
+/// Says what the policies deny that stand for a file that cannot be opened.
+fn denial_of_unopened(stand_ins: &[&Object]) -> String {
+    let namespaces: Option<Vec<_>> = stand_ins.iter().map(|policy| unopened::denied_namespace(policy)).collect();
+    let scope = namespaces.map_or_else(|| "this cluster".to_owned(), |namespaces| namespaces.join(" and "));
+    format!("it may have policies, so all requests to the workloads of {scope} are denied")
 }
 
 /// Returns true for the policy that stands for a file that cannot be opened. No user has written it.

@@ -155,7 +155,7 @@ impl Source {
     async fn publish(&mut self) {
         let mut files = self.validated_files.invalid_statuses();
         let mut active = self.unique.update(&self.policies.active(&self.validated_files, recover_policies), &mut files);
-        unopened::deny_all(&mut active, self.validated_files.unknown());
+        unopened::deny(&mut active, &self.validated_files);
         if let Some(reason) = self.list_error.clone() {
             let file = self.directory.display().to_string();
             let error =
@@ -209,6 +209,9 @@ impl Source {
     fn state(&self) -> SavedState {
         let mut state = SavedState::new(self.validated_files.active_texts(), self.unique.winners());
         state.rejected = self.policies.texts();
+        // These texts tell which namespaces a file denies that cannot be opened any more.
+        let last_read = self.validated_files.unknown().flat_map(|name| self.validated_files.rejected_at(name));
+        state.rejected.extend(last_read.map(|(file, text)| (file.to_owned(), text.to_string())));
         state.unopened = self.validated_files.unknown().cloned().collect();
         state
     }

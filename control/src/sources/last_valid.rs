@@ -186,6 +186,11 @@ impl<T: Clone> ValidatedFiles<T> {
         self.errors.keys().filter_map(|file| Some((file.as_str(), self.last_read.get(file)?)))
     }
 
+    /// Returns the same for one file, or for the files in a folder.
+    pub(super) fn rejected_at<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, &'a Arc<str>)> {
+        self.rejected().filter(move |(file, _)| *file == name || name.ends_with('/') && file.starts_with(name))
+    }
+
     /// Returns the active text of a file whose current one is invalid.
     #[must_use]
     pub fn superseded_text(&self, file: &str) -> Option<&str> {

@@ -9,17 +9,25 @@
 mod properties;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
 use isthmus_config::{
     compile::Files,
-    resource::{Body, Object, duplicates::identity},
+    resource::{
+        Body, Object,
+        duplicates::identity,
+        internal::{meant_namespaces, namespaces_of_text},
+    },
 };
 use isthmus_mesh::changed_keys::is_same;
 
-use super::{last_valid::ValidatedFiles, unopened::root_namespace};
+use super::{
+    last_valid::ValidatedFiles,
+    unopened::{DEFAULT_ROOTS, folder_of_namespace, root_namespace},
+};
 use crate::objects::Objects;
 
 /// The text of each rejected file, with its policies.
@@ -64,7 +72,7 @@ impl RejectedPolicies {
         // A cluster has one mesh configuration, whatever its name.
         let has_config = all().any(is_mesh_config);
         let root = root_namespace(active).to_owned();
-        for (file, (_, current)) in self.with_policies() {
+        for (file, (text, current)) in self.with_policies() {
             let last_valid = active.get(file).cloned().unwrap_or_default();
             let written: HashMap<_, _> = of_kinds(current, &kinds).map(|policy| (identity(policy), policy)).collect();
             let vanished = of_kinds(&last_valid, &kinds).filter(|old| !written.contains_key(&identity(old)));
@@ -72,11 +80,19 @@ impl RejectedPolicies {
             let is_new =
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
             let new = current.iter().filter(is_new).filter(|policy| !has_config || !is_mesh_config(policy));
-            let new = new.map(|policy| with_known_namespace(Arc::clone(policy), &root));
+            let known = LazyCell::new(|| known_namespaces(active, text, &root));
+            let new = new.flat_map(|policy| {
+                if policy.guards_unknown_namespace() {
+                    in_possible_namespaces(policy, file, &known, &root)
+                } else {
+                    vec![Arc::clone(policy)]
+                }
+            });
             let kept = last_valid.at_current_lines().map(|object| with_edited_promises(object, &written));
             let extended =
                 of_kinds(&last_valid, &kinds).filter_map(|old| for_added_services(old, written.get(&identity(old))?));
             let mut objects: Vec<_> = kept.chain(new).chain(extended).collect();
+            drop(known);
             objects.sort_by_key(|object| object.line);
             active.insert(file.clone(), Arc::new(objects.into_iter().collect()));
         }
@@ -91,14 +107,32 @@ fn is_mesh_config(object: &Object) -> bool {
     matches!(object.body, Body::MeshConfig(_))
 }
 
-/// Moves a guard that may be meant for any namespace to the root.
-fn with_known_namespace(mut policy: Arc<Object>, root: &str) -> Arc<Object> {
-    if policy.guards_unknown_namespace() {
-        let metadata = &mut Arc::make_mut(&mut policy).metadata;
-        root.clone_into(&mut metadata.namespace);
-        // It must not take the place of a valid policy there.
-        metadata.name.push_str(".unknown-namespace");
+/// Returns the root namespaces, and the namespaces that the objects in force or a rejected text name.
+fn known_namespaces(active: &Files, text: &str, root: &str) -> BTreeSet<String> {
+    let of_objects = active.values().flat_map(|objects| objects.iter()).map(|object| match object.body {
+        Body::Namespace => object.metadata.name.as_str(),
+        _ => object.metadata.namespace.as_str(),
+    });
+    let names: BTreeSet<_> = of_objects.chain(DEFAULT_ROOTS).chain([root]).collect();
+    names.into_iter().map(str::to_owned).chain(namespaces_of_text(text).into_iter().flatten()).collect()
+}
+
+/// Returns a guard whose namespace cannot exist once for each namespace that it may be meant for. If that may be any, the
+/// guard moves to the root.
+fn in_possible_namespaces(policy: &Arc<Object>, file: &str, known: &BTreeSet<String>, root: &str) -> Vec<Arc<Object>> {
+    let mut namespaces = meant_namespaces(&policy.metadata.namespace, known.iter().map(String::as_str));
+    namespaces.extend(folder_of_namespace(file).map(|(_, namespace)| namespace.to_owned()));
+    if namespaces.is_empty() {
+        namespaces.insert(root.to_owned());
     }
+    namespaces.iter().map(|namespace| with_known_namespace(Arc::clone(policy), namespace)).collect()
+}
+
+fn with_known_namespace(mut policy: Arc<Object>, namespace: &str) -> Arc<Object> {
+    let metadata = &mut Arc::make_mut(&mut policy).metadata;
+    namespace.clone_into(&mut metadata.namespace);
+    // It must not take the place of a valid policy there.
+    metadata.name.push_str(".unknown-namespace");
     policy
 }
 
@@ -184,6 +218,23 @@ mod tests {
             assert_eq!(after(&[&text]), ["a.unknown-namespace invalid"], "{namespace}");
             assert_eq!(after(&[&valid, &text]), after(&[&valid]), "{namespace}");
         }
+    }
+
+    #[test]
+    fn a_typo_in_the_namespace_of_a_new_policy_denies_only_what_may_be_meant() {
+        let denied = |file: &str, namespace: &str| {
+            let mut files = ValidatedFiles::default();
+            let text = policy("b", "DENY").replace("shop", namespace);
+            for (file, text) in [("shop.yaml", policy("a", "DENY")), (file, text)] {
+                files.set(file, text.as_str().into(), crate::objects::parse(file, &text).map(Arc::new));
+            }
+            let active = RejectedPolicies::default().active(&files, recover_policies);
+            Vec::from_iter(active[file].iter().map(|policy| policy.metadata.namespace.clone()))
+        };
+        assert_eq!(denied(FILE, "shop."), ["shop"]);
+        assert_eq!(denied(FILE, "istio_system"), ["istio-system"]);
+        assert_eq!(denied(FILE, "${NAMESPACE}"), ["isthmus-system"]);
+        assert_eq!(denied("blogs.namespace/a.yaml", "${NAMESPACE}"), ["blogs"]);
     }
 
     #[test]

@@ -13,6 +13,8 @@ mod error;
 pub mod gateway_api;
 pub(crate) mod guard;
 pub mod ingress;
+#[doc(hidden)]
+pub mod internal;
 pub mod istio;
 pub mod kubernetes;
 pub(crate) mod manager_fences;

@@ -16,12 +16,15 @@ use proptest::{prelude::*, sample::Index, test_runner::RngSeed};
 use self::{
     damage::Damage,
     guards::{Case, SURROUNDINGS, cases},
-    proxies::{compile, passes},
+    proxies::{Call, compile, passes},
 };
 use super::RejectedPolicies;
 use crate::{
     objects::{self, Objects},
-    sources::last_valid::{Unreadable, ValidatedFiles},
+    sources::{
+        last_valid::{Unreadable, ValidatedFiles},
+        unopened,
+    },
 };
 
 const FILE: &str = "guard.yaml";
@@ -98,6 +101,20 @@ fn no_limit_opens_what_a_guard_protects() {
         files.insert(FILE.into(), Arc::new([Arc::new(costly)].into_iter().collect()));
         let compiled = compile(files);
         assert!(passes(&compiled, case.call).is_none() && is_reported(&compiled), "in a full namespace: {}", case.text);
+    }
+}
+
+#[test]
+fn an_unreadable_file_in_the_folder_of_a_namespace_denies_no_other() {
+    for (folder, is_denied) in [("shop.namespace/", true), ("blogs.namespace/", false)] {
+        let mut files = ValidatedFiles::default();
+        files.set(FILE, SURROUNDINGS.into(), objects::parse(FILE, SURROUNDINGS).map(Arc::new));
+        files.mark_unreadable(folder, Unreadable { reason: "permission denied".into(), partial_text: None });
+        let mut active = in_force(&files);
+        unopened::deny(&mut active, &files);
+        let compiled = compile(active);
+        assert_eq!(passes(&compiled, Call::CART).is_none(), is_denied, "{folder}");
+        assert!(compiled.findings.iter().any(|finding| finding.file == folder && finding.kind == Kind::DeniesAll));
     }
 }
 

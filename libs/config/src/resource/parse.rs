@@ -17,6 +17,7 @@ mod invalid_promises;
 mod kinds;
 mod measure;
 mod mesh_fields;
+mod namespaces;
 mod node;
 mod other_kinds;
 mod own_keys;
@@ -32,6 +33,7 @@ mod yaml;
 
 use std::{collections::HashMap, ops::Range, sync::Arc};
 
+pub use self::namespaces::{meant_namespaces, namespaces_of_text};
 pub use self::{
     document::Document,
     ignored::is_unread_mesh_field,
