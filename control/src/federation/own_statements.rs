@@ -1,16 +1,23 @@
 //! Reads back what the federation holds under this cluster's name. Operations and the history of rollouts cannot be
-//! compiled from objects, so a control that lacks them would delete them with its next epoch.
+//! compiled from objects, so a control that lacks them would delete them with its next epoch. The same holds for inherited
+//! policies.
 
 use isthmus_mesh::{
     name::{ClusterName, MeshDomain},
-    statement::Content,
+    statement::{
+        Content,
+        annex::{Annex, InheritedPolicy},
+    },
 };
 use isthmus_wire::federation::{
     MemberRecord, SignedStatement, Snapshot, WatchRequest, member_client::MemberClient, watch_event::Event,
 };
 use tonic::{Status, transport::Channel};
 
-use crate::remote_clusters::{extend, verify};
+use crate::{
+    reconciler::Handle,
+    remote_clusters::{extend, verify},
+};
 
 /// The largest snapshot, in bytes. A member before 0.4.0 sends the statements of all clusters.
 const MAX_SNAPSHOT_SIZE: usize = 256 << 20;
@@ -41,13 +48,13 @@ impl OwnStatements {
         Err(Status::unavailable("the member has ended the watch before its snapshot"))
     }
 
-    /// Returns the verified contents of the local cluster's statements that have anything to adopt. Once the cluster has rotated
-    /// its key, its join entry among the `members` says which keys count.
+    /// Returns what the local cluster's statements have to adopt. Once the cluster has rotated its key, its join entry among
+    /// the `members` says which keys count.
     pub(super) fn to_adopt<'a>(
         &self,
         statements: &[SignedStatement],
         members: impl IntoIterator<Item = &'a MemberRecord>,
-    ) -> Vec<Content> {
+    ) -> Adoption {
         let rotated = members.into_iter().find(|own| own.cluster == self.cluster.as_str() && own.key_version > 0);
         let read = |statement: &SignedStatement| {
             let key = rotated.map_or(self.key.as_slice(), |own| own.key_for(statement));
@@ -55,8 +62,35 @@ impl OwnStatements {
             extend(&mut content, statement, key).ok()?;
             Some(content)
         };
+        let mut adoption = Adoption::default();
         let own = statements.iter().filter(|statement| statement.cluster == self.cluster.as_str());
-        own.filter(|statement| may_have_state(statement)).filter_map(read).collect()
+        for statement in own.filter(|statement| may_have_state(statement)) {
+            let Some(content) = read(statement) else { continue };
+            if content.cluster_info().is_some() {
+                // A card without an annex passes nothing on.
+                adoption.inherited = Some(Annex::from_extension(&statement.extension).unwrap_or_default().inherited);
+            }
+            adoption.contents.push(content);
+        }
+        adoption
+    }
+}
+
+/// The verified state in the statements of the local cluster.
+#[derive(Default)]
+pub(super) struct Adoption {
+    contents: Vec<Content>,
+    /// The inherited policies in its card. `None`: the member has no card.
+    pub(super) inherited: Option<Vec<InheritedPolicy>>,
+}
+
+impl Adoption {
+    /// Hands it to the reconciler. Returns false if that has stopped.
+    pub(super) async fn deliver(self, reconciler: &Handle) -> bool {
+        if let Some(inherited) = self.inherited {
+            reconciler.call(move |reconciler| reconciler.receive_own_card(inherited)).await;
+        }
+        reconciler.adopt(self.contents).await
     }
 }
 

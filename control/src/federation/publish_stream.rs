@@ -163,8 +163,10 @@ impl PublishStream {
                 },
                 received = receive(&mut session) => match received {
                     Ok(Some(Received::OwnStatements(held))) => {
-                        let contents = self.publisher.own_statements().to_adopt(&held.statements, &held.members);
-                        if !self.reconciler.adopt(contents).await {
+                        let mut adoption = self.publisher.own_statements().to_adopt(&held.statements, &held.members);
+                        // The member has caught up with the others, so a card that it lacks will not come later.
+                        adoption.inherited.get_or_insert_default();
+                        if !adoption.deliver(&self.reconciler).await {
                             return;
                         }
                         self.finish_adoption(&held, &mut role, &mut session);

@@ -128,9 +128,9 @@ impl WatchStream {
             let effect = self.state.apply(changes, &self.metrics);
             // A standby serves proxies too, and must know this cluster's drains before it knows the other clusters.
             if let Some(own) = &effect.own_statements {
-                let contents =
+                let adoption =
                     self.own_statements.to_adopt(own, self.state.rotated_members().map(|(_, record)| record));
-                self.reconciler.adopt(contents).await;
+                adoption.deliver(&self.reconciler).await;
             }
             for version in effect.published_versions {
                 let _ = self.published_versions.send(version).await;

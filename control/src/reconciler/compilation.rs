@@ -14,12 +14,13 @@ use crate::{
 };
 
 impl Reconciler {
-    /// Returns true if a snapshot may be published: the inputs are known, and local endpoints are registered.
+    /// Returns true if a snapshot may be published: the inputs are known, local endpoints are registered, and the federation
+    /// member had its chance to return lost policies.
     fn may_publish(&self) -> bool {
         let timeout = if self.replicated { STARTUP_TIMEOUT } else { STARTUP_GRACE };
         self.are_inputs_known_after(timeout)
             && (self.outputs.snapshots.borrow().is_some()
-                || self.have_sidecars_registered()
+                || self.have_sidecars_registered() && !self.inherited.loss.awaits_card(self.started_at.elapsed())
                 || self.started_at.elapsed() >= STARTUP_TIMEOUT)
     }
 

@@ -1,16 +1,20 @@
 //! Keeps the policies with promises of a cluster that no longer administers ([`isthmus_mesh::failover::inheritance`]).
 
+mod loss;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_mesh::{
-    failover::inheritance::{Administration, Inheritance},
+    failover::inheritance::{Administration, Inheritance, internal::restore},
+    failover_policy::PublishedPolicy,
     internal::fair_share,
     json_size::json_size,
     name::ClusterName,
     statement::{Content, annex::InheritedPolicy},
 };
 
+use self::loss::Loss;
 use super::{Reconciler, compiler::Compiled, lost_state::degraded, unix_ms};
 use crate::{
     api::{Event, FailoverRow},
@@ -21,6 +25,8 @@ use crate::{
 const MAX_PUBLISHED_BYTES: usize = 256 << 10;
 /// The most bytes of policies in a ConfigMap, which the API server limits to 1 MiB.
 const MAX_CONFIG_MAP_BYTES: usize = 896 << 10;
+/// The most lost policies that a problem names.
+const MAX_NAMED: usize = 10;
 
 impl Durable for Inheritance {
     const FILE: &str = "inherited-policies.json";
@@ -35,6 +41,7 @@ impl Durable for Inheritance {
 #[derive(Debug, Default)]
 pub(super) struct InheritedPolicies {
     pub(super) store: Store<Inheritance>,
+    pub(super) loss: Loss,
     inheritance: Inheritance,
     /// Those that the compiler has got.
     in_force: Arc<[InheritedPolicy]>,
@@ -60,7 +67,10 @@ impl Reconciler {
             );
         }
         if self.inherited.store.last().is_none() {
-            response.value.iter().for_each(|stored| self.inherited.inheritance.recall(stored));
+            if let Ok(stored) = &response.value {
+                self.inherited.loss.check(self.state_files.failover.path(), names(stored).is_empty());
+                self.inherited.inheritance.recall(stored);
+            }
             self.schedule_compile();
         }
         self.inherited.store.receive(response);
@@ -73,7 +83,67 @@ impl Reconciler {
         if self.replicated {
             self.inherited.unstored = wanted.truncate(MAX_CONFIG_MAP_BYTES);
         }
+        if let Some(stored) = self.inherited.store.last() {
+            // A policy that is about to leave the store must not count as lost after a restart.
+            self.inherited.loss.note_stored(&names(stored) & &names(&wanted));
+        }
         self.inherited.store.request(Some(wanted));
+    }
+
+    /// Takes the inherited policies in the card that the federation holds of this cluster.
+    pub(crate) fn receive_own_card(&mut self, inherited: Vec<InheritedPolicy>) {
+        if !inherited.is_empty() || self.inherited.loss.awaits_card(self.started_at.elapsed()) {
+            self.schedule_compile();
+        }
+        self.inherited.loss.receive_card(inherited);
+    }
+
+    /// Takes lost policies back from the card of this cluster.
+    fn restore_policies(&mut self, own_policies: &[&PublishedPolicy]) {
+        // Nothing is known to be lost before the store was read.
+        if self.inherited.store.last().is_none() {
+            return;
+        }
+        let restored = self.inherited.loss.take_restorable();
+        for one in &restored {
+            let policy = one.policy.full_name();
+            tracing::warn!(
+                policy,
+                "an inherited policy was missing from the store, and is restored from the federation"
+            );
+        }
+        if !restored.is_empty() {
+            restore(&mut self.inherited.inheritance, restored, own_policies);
+        }
+    }
+
+    /// Ends the loss of the policies that are held again, or that this cluster now administers itself.
+    fn note_returned_policies(&mut self, own_policies: &[&PublishedPolicy], has_a_say: bool) {
+        let InheritedPolicies { inheritance, loss, .. } = &mut self.inherited;
+        // A policy without promises may have the name by chance.
+        let own = own_policies.iter().filter(|policy| has_a_say && policy.spec.has_promises());
+        let held = std::iter::once_with(|| names(inheritance)).flatten();
+        loss.note_in_force(held.chain(own.map(|policy| policy.full_name())));
+    }
+
+    /// Names the policies that were in the store, and could not be restored.
+    pub(super) fn lost_policies_problem(&self) -> Option<ReportedProblem> {
+        let lost = self.inherited.loss.lost();
+        if lost.is_empty() {
+            return None;
+        }
+        let mut named = Vec::from_iter(lost.iter().take(MAX_NAMED).map(String::as_str)).join(", ");
+        if lost.len() > MAX_NAMED {
+            named = format!("{named} and {} more", lost.len() - MAX_NAMED);
+        }
+        let cluster = &self.settings.cluster;
+        let text = format!(
+            "{cluster} has lost the inherited policies {named} with their store, so their constraints and singleActive may \
+             not hold"
+        );
+        let remedy =
+            "apply these policies with their promises in an administering cluster; to end one, delete it afterwards";
+        Some(degraded(cluster, text, remedy.into()))
     }
 
     /// Says which policies a restart or a new cluster would lack.
@@ -115,20 +185,22 @@ impl Reconciler {
         let is_leading = self.ensure_active().is_ok();
         self.inherited.store.set_leading(is_leading);
         let before = self.inherited.inheritance.inherited().to_vec();
+        let own = compiled.contents.with_prefix("failover-policy/").filter_map(|(_, content)| match &**content {
+            Content::FailoverPolicy(policy) => Some(policy.as_ref()),
+            _ => None,
+        });
+        let own: Vec<_> = own.collect();
+        let declares_operators = compiled.contents.get("operators").is_some();
+        self.restore_policies(&own);
         let in_force = match self.remote_clusters.clone() {
             Some(remote) => {
                 let operators = self.operators_under(compiled);
                 let members = operators.iter().filter(|name| remote.memberships.contains_key(*name));
-                let own =
-                    compiled.contents.with_prefix("failover-policy/").filter_map(|(_, content)| match &**content {
-                        Content::FailoverPolicy(policy) => Some(policy.as_ref()),
-                        _ => None,
-                    });
                 let mut mesh = Administration::default();
                 mesh.keys = remote.memberships.iter().map(|(name, member)| (name, member.key.as_slice())).collect();
                 mesh.operators = members.map(|name| (name, remote.contents.get(name).map(AsRef::as_ref))).collect();
-                mesh.declares_operators = compiled.contents.get("operators").is_some();
-                mesh.own_policies = own.collect();
+                mesh.declares_operators = declares_operators;
+                mesh.own_policies.clone_from(&own);
                 mesh.is_only_administered = !self.is_administering();
                 mesh.statements = remote.contents.iter().map(|(name, contents)| (name, contents.as_ref())).collect();
                 self.inherited.inheritance.update(&mesh)
@@ -136,6 +208,7 @@ impl Reconciler {
             // That the members are not known yet does not mean that any has left, or has ended a policy.
             None => self.inherited.inheritance.all(),
         };
+        self.note_returned_policies(&own, declares_operators || self.is_administering());
         self.store_inheritance();
         self.bequeath();
         self.record_replacements(&before);
@@ -206,6 +279,11 @@ impl Reconciler {
             }
         }
     }
+}
+
+/// Returns the policies of an inheritance as `namespace/name`.
+fn names(inheritance: &Inheritance) -> BTreeSet<String> {
+    inheritance.all().iter().map(|one| one.policy.full_name()).collect()
 }
 
 const REPLACEMENT: &str = "to edit or end it, apply a new policy of that name in an administering cluster";

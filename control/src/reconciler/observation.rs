@@ -230,6 +230,7 @@ impl Reconciler {
         let lost = directory.map(|directory| super::lost_state::problems(&self.settings.cluster, directory));
         let mut problems = self.failover.single_active.problems();
         problems.extend(lost.into_iter().flatten());
+        problems.extend(self.lost_policies_problem());
         problems.extend(self.inheritance_problem());
         problems.extend(self.dns_problem.clone());
         problems

@@ -5,6 +5,8 @@
 //! same namespace and name replaces an inherited policy for good, and can then be edited or deleted. A policy that has that
 //! name by chance replaces nothing (`namesakes`).
 
+#[doc(hidden)]
+pub mod internal;
 mod namesakes;
 #[cfg(test)]
 mod tests;

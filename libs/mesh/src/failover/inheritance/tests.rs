@@ -117,6 +117,18 @@ fn a_policy_that_the_new_operator_had_before_replaces_nothing_until_it_is_applie
 }
 
 #[test]
+fn a_namesake_does_not_replace_a_policy_that_is_restored() {
+    let mut mesh = Mesh::new();
+    mesh.apply(WEST, tuning("10s"));
+    mesh.hand_over(WEST);
+    let passed_on = std::mem::take(&mut mesh.inheritances[WEST]).inherited;
+    internal::restore(&mut mesh.inheritances[WEST], passed_on, &[&tuning("10s")]);
+    assert_eq!(mesh.settle(), [true; 3]);
+    mesh.delete(WEST);
+    assert!(!mesh.apply(WEST, tuning("10s"))[WEST], "it can still be replaced");
+}
+
+#[test]
 fn a_copy_that_the_new_operator_had_before_takes_over() {
     let mut mesh = Mesh::new();
     mesh.apply(WEST, residency());
