@@ -16,7 +16,10 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_base::{certificate, disk};
+use isthmus_base::{
+    certificate,
+    disk::{self, DiskError, internal::is_out_of_space},
+};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +102,10 @@ impl AnchorList {
         Self::from_expiries(others)
     }
 
+    fn has_certificates_of(&self, other: &Self) -> bool {
+        self.0.iter().map(|(certificate, _)| certificate).eq(other.0.iter().map(|(certificate, _)| certificate))
+    }
+
     fn unexpired(&self, now: u64) -> Self {
         Self(self.0.iter().filter(|(_, expiry)| *expiry > now).cloned().collect())
     }
@@ -108,13 +115,15 @@ impl AnchorList {
 pub(crate) struct Anchors {
     file: PathBuf,
     list: AnchorList,
+    /// True while a full disk has earlier expiries than `list`.
+    is_unsaved: bool,
     /// The longest lifetime of a leaf. An anchor stays for this long after its last signature.
     leaf_ttl: Duration,
 }
 
 impl Anchors {
     pub(crate) fn open(dir: &Path, leaf_ttl: Duration, now: SystemTime) -> Result<Self, CaError> {
-        let mut anchors = Self { file: dir.join(FILE), list: AnchorList::default(), leaf_ttl };
+        let mut anchors = Self { file: dir.join(FILE), list: AnchorList::default(), is_unsaved: false, leaf_ttl };
         if let Some(bytes) = disk::read(&anchors.file)? {
             anchors.list = anchors.parse(&bytes, now)?;
         }
@@ -174,8 +183,25 @@ impl Anchors {
     }
 
     fn persist(&mut self, list: AnchorList) -> Result<(), CaError> {
-        if list != self.list {
-            disk::write_atomic(&self.file, &serialize(&self.file, &list)?)?;
+        if list == self.list && !self.is_unsaved {
+            return Ok(());
+        }
+        let written = disk::write_atomic(&self.file, &serialize(&self.file, &list)?);
+        self.adopt(list, written)
+    }
+
+    /// Uses a list after the attempt to write it.
+    fn adopt(&mut self, list: AnchorList, written: Result<(), DiskError>) -> Result<(), CaError> {
+        match written {
+            Ok(()) => self.is_unsaved = false,
+            // The signer's expiry is due every hour, so control would otherwise hardly ever start on a full disk. The file
+            // still has the same certificates, and the next start extends the signer's expiry again.
+            Err(error) if is_out_of_space(&error) && list.has_certificates_of(&self.list) => {
+                if !std::mem::replace(&mut self.is_unsaved, true) {
+                    tracing::warn!(%error, "the expiries of the trust anchors are stored once the disk has room");
+                }
+            }
+            Err(error) => return Err(error.into()),
         }
         self.list = list;
         Ok(())
@@ -256,6 +282,27 @@ mod tests {
         assert_eq!(reopened.certificates().len(), 2);
         reopened.remove_expired(now + LEAF_TTL * 2).unwrap();
         assert_eq!(open().certificates(), [new]);
+    }
+
+    #[test]
+    fn a_full_disk_delays_the_record_of_a_later_expiry_and_refuses_a_new_certificate() {
+        let dir = tempfile::tempdir().unwrap();
+        let now = SystemTime::now();
+        let open = || Anchors::open(dir.path(), LEAF_TTL, now).unwrap();
+        let disk_is_full = || {
+            let source = std::io::ErrorKind::StorageFull.into();
+            Err(DiskError::Io { doing: "write", path: FILE.into(), hint: "", source })
+        };
+        let mut anchors = open();
+        anchors.set_signer(&der(1), now).unwrap();
+        let later = unix_seconds(now + LEAF_TTL * 10);
+        let with_other = anchors.list.extended(&STANDARD.encode(der(2)), later, later);
+        assert!(anchors.adopt(with_other, disk_is_full()).is_err());
+        let extended = anchors.list.extended(&STANDARD.encode(der(1)), later, later);
+        anchors.adopt(extended.clone(), disk_is_full()).unwrap();
+        assert_eq!(anchors.list, extended);
+        anchors.remove_expired(now).unwrap();
+        assert_eq!(open().list, extended);
     }
 
     #[test]
