@@ -1,5 +1,7 @@
 //! A connection of the command socket. Each message is one line of JSON.
 
+use std::fmt;
+
 use anyhow::{Result, bail};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,6 +14,30 @@ use crate::state::StateDir;
 
 /// Longer requests are cut.
 const MAX_REQUEST_BYTES: u64 = 64 * 1024;
+
+/// The mesh cannot read a request, usually because it runs an earlier release than the command.
+#[derive(Debug)]
+pub(crate) struct UnknownCommand {
+    pub(crate) reason: String,
+}
+
+impl UnknownCommand {
+    /// Released meshes send an error as a text and nothing else, so this beginning of the text is part of the protocol. A
+    /// field for the kind of error would not help, because the meshes that have to be recognised do not send it.
+    const PREFIX: &str = "invalid command: ";
+
+    fn from_response(error: &str) -> Option<Self> {
+        error.strip_prefix(Self::PREFIX).map(|reason| Self { reason: reason.to_owned() })
+    }
+}
+
+impl fmt::Display for UnknownCommand {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}{}", Self::PREFIX, self.reason)
+    }
+}
+
+impl std::error::Error for UnknownCommand {}
 
 /// Either end of a connection.
 pub(crate) struct Channel(BufReader<UnixStream>);
@@ -43,7 +69,7 @@ impl Channel {
         }
     }
 
-    /// Returns `None` if the mesh has stopped.
+    /// Returns `None` if the mesh has stopped. The error is an [`UnknownCommand`] if the mesh could not read the request.
     pub(crate) async fn read_response(&mut self) -> Result<Option<Value>> {
         let mut line = String::new();
         match self.0.read_line(&mut line).await {
@@ -54,8 +80,29 @@ impl Channel {
         let Ok(response) = serde_json::from_str::<Value>(&line) else { return Ok(None) };
         match (response.get("ok"), response.get("error").and_then(Value::as_str)) {
             (Some(ok), _) => Ok(Some(ok.clone())),
-            (None, Some(error)) => bail!("{error}"),
+            (None, Some(error)) => match UnknownCommand::from_response(error) {
+                Some(unknown) => Err(unknown.into()),
+                None => bail!("{error}"),
+            },
             (None, None) => bail!("the mesh sent an invalid response; it may run another release"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_answer_of_a_released_mesh_to_an_unknown_request_has_its_own_type() {
+        let (mesh, command) = UnixStream::pair().unwrap();
+        let mut mesh = Channel::new(mesh);
+        let mut command = Channel::new(command);
+        for (text, is_unknown) in [("invalid command: missing field `ask`", true), ("the disk is full", false)] {
+            mesh.send(&json!({ "error": text })).await.unwrap();
+            let error = command.read_response().await.unwrap_err();
+            assert_eq!(error.is::<UnknownCommand>(), is_unknown);
+            assert_eq!(error.to_string(), text);
         }
     }
 }

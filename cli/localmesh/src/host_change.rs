@@ -5,7 +5,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{channel::Channel, plan::host::HostPlan, state::StateDir};
+use crate::{
+    channel::{Channel, UnknownCommand},
+    plan::host::HostPlan,
+    state::StateDir,
+};
 
 /// The settings and the program with which the cluster is to run. A later release sends it to this release.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,7 +51,7 @@ impl Change {
         let mut mesh = Channel::connect(state).await?;
         mesh.send(&self).await?;
         let response = match mesh.read_response().await {
-            Err(error) if error.to_string().starts_with("invalid command") => return Ok(None),
+            Err(error) if error.is::<UnknownCommand>() => return Ok(None),
             response => response?.context("the cluster stopped before the change was made; repeat the command")?,
         };
         // The connection closes when the new program has taken over, or brings the reason why it could not.

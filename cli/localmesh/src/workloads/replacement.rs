@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{Workloads, files, registry::Exchange};
 use crate::{
-    channel::Channel,
+    channel::{Channel, UnknownCommand},
     plan::workload_spec::{AddedWorkload, WorkloadSpec},
     state::StateDir,
 };
@@ -45,7 +45,7 @@ impl ReplaceRequest {
         let mut mesh = Channel::connect(state).await?;
         mesh.send(self).await?;
         match mesh.read_response().await {
-            Err(error) if error.to_string().starts_with("invalid command") => Ok(false),
+            Err(error) if error.is::<UnknownCommand>() => Ok(false),
             response => response?.map(|_| true).context("the mesh stopped before it had replaced the workload"),
         }
     }
