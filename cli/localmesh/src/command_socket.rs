@@ -5,7 +5,7 @@ pub(crate) mod lease;
 
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use isthmus_mesh::name::ClusterName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use tokio::{
 
 use self::lease::{LeaseRequest, ResumeRequest};
 use crate::{
-    channel::Channel,
+    channel::{Channel, UnknownCommand},
     config_files,
     host_change::{self, Change},
     mesh::Mesh,
@@ -113,7 +113,7 @@ pub fn listen(state: &StateDir) -> Result<UnixListener> {
     let path = state.socket();
     // The caller holds the lock of the directory, so an existing socket was left by an earlier run.
     let _ = std::fs::remove_file(&path);
-    UnixListener::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))
+    state.reserve().create(|| UnixListener::bind(&path)).with_context(|| format!("cannot listen on {}", path.display()))
 }
 
 /// Executes commands until the mesh is stopped; `down` is notified by [`MeshCommand::Down`].
@@ -143,7 +143,7 @@ async fn handle_connection(stream: UnixStream, mesh: &Mesh, down: &Notify) -> Re
             }
             Ok(LaterCommand::Reload(request)) => mesh.programs.reload(&mesh.workloads(), request).await,
             Ok(LaterCommand::Replace(request)) => mesh.workloads().replace(request).await.map(|()| Value::Null),
-            Err(_) => Err(anyhow!("invalid command: {reason}")),
+            Err(_) => Err(UnknownCommand { reason: reason.to_string() }.into()),
         },
     };
     client.respond(result).await

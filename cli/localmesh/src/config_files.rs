@@ -1,8 +1,8 @@
 //! Writes the files that the processes of a plan need: keys, enrolments and configuration. Existing keys and edited
 //! files are kept.
 //!
-//! A start on a full disk works with the files of the run before. Their content is the same, apart from the expiry of
-//! enrolments, and a file with the right content is not written again.
+//! A file with the right content is not written again, so a start on a full disk usually works with the files of the run
+//! before. Settings that a release has changed, and enrolments that would expire, take spare files of the reserve.
 
 #[cfg(target_os = "linux")]
 mod access;
@@ -43,6 +43,8 @@ use crate::{
 
 /// Enrolments stay valid for long, so that a cluster that was killed can be started again days later.
 const ENROLMENT_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
+/// An older enrolment is renewed on a full disk too. A younger enrolment leaves the reserve to other writes.
+const URGENT_RENEWAL_AGE: Duration = Duration::from_secs(ENROLMENT_TTL.as_secs() / 2);
 
 /// Writes all files for the processes of `plan`.
 ///
@@ -56,22 +58,20 @@ pub fn write(plan: &Plan, state: &StateDir) -> Result<()> {
 pub(crate) fn write_with(plan: &Plan, state: &StateDir, zone: Option<&Settings>) -> Result<()> {
     for cluster in &plan.clusters {
         prepare_cluster(plan, cluster, state)?;
-        stage_cluster(plan, cluster, state, zone)?.commit()?;
+        state.urgent_change().apply(|change| stage_cluster(change, plan, cluster, state, zone))?;
         renew_or_keep_enrolments(plan, cluster, state)?;
         // The examples would refer to services that do not exist.
         if plan.clusters.iter().any(ClusterPlan::has_demo) {
             unless_disk_is_full(write_examples(cluster, &state.config_dir(&cluster.name)))?;
         }
     }
-    unless_disk_is_full(write_monitoring(plan, state)).map(drop)
+    unless_disk_is_full(Transaction::default().apply(|change| stage_monitoring(change, plan, state))).map(drop)
 }
 
-fn write_monitoring(plan: &Plan, state: &StateDir) -> Result<()> {
-    let mut change = Transaction::default();
+fn stage_monitoring(change: &mut Transaction, plan: &Plan, state: &StateDir) -> Result<()> {
     let rules = state.path().join(prometheus::RULES_FILE);
     change.write(&rules, prometheus::RULES.as_bytes(), Options::KEEP_MODE.unsynced())?;
-    stage_prometheus(&mut change, plan, state)?;
-    Ok(change.commit()?)
+    stage_prometheus(change, plan, state)
 }
 
 /// Each start writes this file anew, so nobody has to wait until it is on the disk.
@@ -89,7 +89,7 @@ fn prepare_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Resu
         state.cluster_dir(name).join("run"),
         state.cluster_dir(name).join("enrol"),
     ] {
-        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        create_dir(state, &dir)?;
     }
     disk::remove_temporary_files(&state.cluster_dir(name));
     #[cfg(target_os = "linux")]
@@ -102,43 +102,61 @@ fn prepare_cluster(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Resu
         .with_context(|| format!("the cluster {name} has no federation key"))?;
     for process in cluster.processes() {
         let dir = state.process_dir(name, &process.name);
-        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        create_dir(state, &dir)?;
     }
     Ok(())
 }
 
-/// Returns the change of all files that have the settings of a cluster.
+fn create_dir(state: &StateDir, dir: &Path) -> Result<()> {
+    state.reserve().create(|| fs::create_dir_all(dir)).with_context(|| format!("cannot create {}", dir.display()))
+}
+
+/// Adds all files that have the settings of a cluster.
 pub(crate) fn stage_cluster(
+    change: &mut Transaction,
     plan: &Plan,
     cluster: &ClusterPlan,
     state: &StateDir,
     zone: Option<&Settings>,
-) -> Result<Transaction> {
-    let mut change = Transaction::default();
+) -> Result<()> {
     if let Some(settings) = &plan.host {
         let path = state.config_dir(&cluster.name).join(host::CLUSTER_FILE);
-        stage_yaml(&mut change, &path, &host::mesh_cluster(settings, cluster))?;
+        stage_yaml(change, &path, &host::mesh_cluster(settings, cluster))?;
     }
     for process in cluster.processes() {
         let Some(mut config) = process_config::build(plan, state, &process) else { continue };
         if let Some(zone) = zone.filter(|_| process.role == Role::Control) {
             crate::public_dns::add_zone(&mut config, zone, cluster)?;
         }
-        stage_yaml(&mut change, &state.process_config(&cluster.name, &process.name), &config)?;
+        stage_yaml(change, &state.process_config(&cluster.name, &process.name), &config)?;
     }
-    Ok(change)
+    Ok(())
 }
 
 /// Writes the enrolments of a cluster again, for processes that were down while its root was rotated.
 pub(crate) fn renew_enrolments(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
-    let mut change = Transaction::default();
-    for process in enrolled_processes(cluster) {
-        stage_enrolment(&mut change, plan, cluster, state, &process)?;
-    }
-    Ok(change.commit()?)
+    begin_renewal(state, enrolled_processes(cluster)).apply(|change| {
+        enrolled_processes(cluster).try_for_each(|process| stage_enrolment(change, plan, cluster, state, &process))
+    })
 }
 
-/// As [`renew_enrolments`]. On a full disk the earlier enrolments stay, if there are any.
+/// Begins a change that renews the enrolments of these processes. It is urgent if one of them would expire.
+pub(crate) fn begin_renewal(state: &StateDir, processes: impl IntoIterator<Item = Process>) -> Transaction {
+    if processes.into_iter().all(|process| is_enrolment_younger(state, &process, URGENT_RENEWAL_AGE)) {
+        Transaction::default()
+    } else {
+        state.urgent_change()
+    }
+}
+
+/// Returns true if a process has an enrolment that was written less than `age` ago. The file tells its age, because a start
+/// on a full disk keeps the enrolments of an earlier run.
+pub(crate) fn is_enrolment_younger(state: &StateDir, process: &Process, age: Duration) -> bool {
+    let written = fs::metadata(state.enrolment(&process.cluster, &process.name)).and_then(|file| file.modified());
+    written.is_ok_and(|written| written.elapsed().is_ok_and(|elapsed| elapsed < age))
+}
+
+/// As [`renew_enrolments`]. If a full disk refuses that, the earlier enrolments stay, if there are any.
 pub(crate) fn renew_or_keep_enrolments(plan: &Plan, cluster: &ClusterPlan, state: &StateDir) -> Result<()> {
     let renewed = renew_enrolments(plan, cluster, state);
     let has_earlier = enrolled_processes(cluster).all(|process| state.enrolment(&cluster.name, &process.name).exists());

@@ -11,6 +11,7 @@
 //! | [`plan`] | pure: clusters, zones, workloads and addresses |
 //! | [`state`] | the state directory: its lock and its files |
 //! | [`config_files`] | writes the files of every process: keys, enrolments, configuration |
+//! | `full_disk` | sets room aside, with which a mesh starts on a full disk |
 //! | [`supervisor`] | starts processes, restarts them with backoff, and kills them on request |
 //! | [`stop`] | the signal that stops a program, and its time to stop |
 //! | [`mesh`] | a running mesh: starts it, joins its clusters, restarts processes |
@@ -36,6 +37,8 @@ pub mod collector;
 #[cfg(target_os = "linux")]
 pub mod command_socket;
 pub mod config_files;
+#[cfg(target_os = "linux")]
+mod full_disk;
 #[cfg(target_os = "linux")]
 pub mod host;
 #[cfg(target_os = "linux")]

@@ -12,7 +12,6 @@ use std::{
 use anyhow::{Context, Result, bail};
 use isthmus_client::{admin, federation};
 use isthmus_mesh::{name::ClusterName, ports};
-use isthmus_runtime::disk::internal::lack_of_space;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{sync::mpsc, time::sleep};
@@ -21,7 +20,7 @@ pub use crate::plan::{control_admin_address, federation_admin_address};
 use crate::{
     attempts,
     collector::{self, StatusCollector},
-    config_files, host_change,
+    config_files, full_disk, host_change,
     mesh_file::{MeshFile, Programs},
     plan::{
         ClusterPlan, Plan,
@@ -107,7 +106,7 @@ impl Mesh {
             wait_for_free_addresses(&plan)?;
         }
         let network = EmulatedNetwork::for_plan(&plan)?;
-        let mode = state.record_plan(&plan)?;
+        let mode = state.urgent_change().apply(|change| state.stage_plan(change, &plan))?;
         config_files::write_with(&plan, &state, file.public_dns.as_ref())?;
         file.stage_config(&state)?.commit()?;
         let supervisor = Supervisor::start(binary, state.clone(), vec![]);
@@ -227,12 +226,9 @@ impl Mesh {
         *self.progress.lock() = Progress { step: None, first_response_ms };
     }
 
-    /// Returns true for a federation member that a full disk has stopped. Requests do not need it.
     fn waits_for_room(&self, process: &Process) -> bool {
         let status = self.supervisor.process(&process.cluster, &process.name);
-        process.role == Role::Federation
-            && status.is_some_and(|status| status.last_exit.is_some())
-            && lack_of_space(self.state.path()).is_some()
+        status.is_some_and(|status| full_disk::waits_for_room(&self.state, &status))
     }
 
     /// Waits for the federation member, then returns whether it has joined a mesh. Members keep this on disk.

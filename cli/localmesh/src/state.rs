@@ -4,6 +4,7 @@
 //! lock, up.sock, mesh.json          process id of the owner, command socket, plan of the mesh
 //! workloads.json                    the workloads that were added to the plan
 //! prometheus.yaml, alerts.yaml      configuration for a Prometheus that scrapes the mesh
+//! reserve/                          spare files, with which a full disk still takes the writes that cannot wait
 //! logs/<cluster>/<process>.log      output of each process
 //! clusters/<cluster>/config/        the cluster's configuration; edit it while the mesh runs
 //! clusters/<cluster>/cacerts/       a CA of your own and revocation lists, if you put them there
@@ -22,7 +23,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::disk::{
     DiskError, encode_versioned,
-    internal::{Options, Transaction, is_out_of_space},
+    internal::{Options, Reserve, Transaction, is_out_of_space},
     load_versioned,
 };
 use serde::{Deserialize, Serialize};
@@ -144,6 +145,16 @@ impl StateDir {
         self.0.join("logs").join(cluster.as_str()).join(format!("{workload}.access.log"))
     }
 
+    /// The room for the writes that have to work on a full disk.
+    pub(crate) fn reserve(&self) -> Reserve {
+        Reserve::new(self.0.join("reserve"))
+    }
+
+    /// Begins a change that cannot wait until a full disk has room again.
+    pub(crate) fn urgent_change(&self) -> Transaction {
+        Transaction::with_reserve(self.reserve())
+    }
+
     /// Creates the directory if needed and locks it for this process.
     ///
     /// # Errors
@@ -192,10 +203,7 @@ impl StateDir {
     /// # Errors
     /// Fails if the directory belongs to another mesh, whose keys and members would not match.
     pub fn record_plan(&self, plan: &Plan) -> Result<StartMode> {
-        let mut change = Transaction::default();
-        let mode = self.stage_plan(&mut change, plan)?;
-        change.commit()?;
-        Ok(mode)
+        Transaction::default().apply(|change| self.stage_plan(change, plan))
     }
 
     /// As [`Self::record_plan`], as part of a transaction.
@@ -214,7 +222,7 @@ impl StateDir {
             Some(_) => StartMode::Resumed,
             None => StartMode::Fresh,
         };
-        let path = self.0.join("mesh.json");
+        let path = self.plan_file();
         let text = serde_json::to_vec_pretty(&json!({ "format": FORMAT_VERSION, "plan": plan, "ingress": ingress }))?;
         change.write(&path, &text, Options::PRIVATE)?;
         Ok(mode)
@@ -224,7 +232,7 @@ impl StateDir {
     /// command names that as its obstacle.
     #[must_use]
     pub fn has_mesh(&self) -> bool {
-        self.0.join("mesh.json").try_exists().unwrap_or(true)
+        self.plan_file().try_exists().unwrap_or(true)
     }
 
     /// Returns the plan of the cluster that `isthmus host start` has created here.
@@ -271,7 +279,7 @@ impl StateDir {
 
     /// Reads the plan of an earlier run; `None` if there was none.
     fn read_plan(&self) -> Result<Option<Plan>> {
-        let path = self.0.join("mesh.json");
+        let path = self.plan_file();
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
@@ -306,6 +314,10 @@ impl StateDir {
     pub fn added_workloads(&self) -> Result<Vec<AddedWorkload>> {
         let file = load_versioned::<WorkloadsFile>(self.workloads_file(), WORKLOADS_VERSION)?;
         Ok(file.map(|file| file.workloads).unwrap_or_default())
+    }
+
+    pub(crate) fn plan_file(&self) -> PathBuf {
+        self.0.join("mesh.json")
     }
 
     pub(crate) fn workloads_file(&self) -> PathBuf {

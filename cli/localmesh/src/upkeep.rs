@@ -1,4 +1,4 @@
-//! What a cluster needs to run for years: logs of bounded size, and enrolments that have not expired.
+//! What a cluster needs to run for years: logs of bounded size, enrolments that have not expired, and a full reserve.
 
 use std::{
     fs::{self, File},
@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{config_files, mesh::Mesh, plan::ClusterPlan, state::StateDir};
+use crate::{config_files, full_disk, mesh::Mesh, plan::ClusterPlan, state::StateDir};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// A larger log is moved to `NAME.log.1`, which replaces the one before.
@@ -34,14 +34,17 @@ pub async fn run(mesh: &Mesh, report: impl Fn(anyhow::Error)) {
                 report(error);
             }
         }
+        if let Err(error) = full_disk::fill_reserve(&mesh.state, plan.processes().len()) {
+            report(error);
+        }
     }
 }
 
-/// The files tell their age, because a start on a full disk keeps those of an earlier run.
 fn has_old_enrolment(cluster: &ClusterPlan, state: &StateDir) -> bool {
     config_files::enrolled_processes(cluster).any(|process| {
-        let written = fs::metadata(state.enrolment(&cluster.name, &process.name)).and_then(|file| file.modified());
-        written.is_ok_and(|written| !written.elapsed().is_ok_and(|age| age < RENEW_AFTER))
+        // A workload that is just being added or removed has no enrolment.
+        state.enrolment(&cluster.name, &process.name).exists()
+            && !config_files::is_enrolment_younger(state, &process, RENEW_AFTER)
     })
 }
 

@@ -19,6 +19,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use isthmus_client::admin;
 use isthmus_mesh::{name::ClusterName, ports};
+use isthmus_runtime::disk::internal::Transaction;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -28,6 +29,7 @@ use self::{
     registry::Registry,
 };
 use crate::{
+    config_files, full_disk,
     plan::{
         Plan, sidecar_name,
         workload_spec::{AddedWorkload, WorkloadKind, WorkloadSpec},
@@ -79,11 +81,8 @@ impl Workloads<'_> {
             files::remove_sidecar(self.state, &workload)?;
             self.report_end(&workload);
         }
-        // On a full disk, each workload returns with the files of its last run.
         for workload in returning {
-            unless_disk_is_full(files::change(|change| {
-                files::stage_sidecar(change, self.plan, self.state, &workload)
-            }))?;
+            self.renew_files(&workload)?;
             self.supervisor.add_or_adopt(files::sidecar_of(&workload), children);
             if workload.kind == WorkloadKind::Program {
                 self.added.leases.unclaimed.lock().push(workload.clone());
@@ -92,7 +91,19 @@ impl Workloads<'_> {
             }
             registry.insert(workload);
         }
-        self.record_when_possible(&registry)
+        self.record_when_possible(&registry)?;
+        self.fill_reserve(&registry);
+        Ok(())
+    }
+
+    /// Writes the files of a returning workload again. If even the reserve has no room, those of its last run stay.
+    fn renew_files(&self, workload: &AddedWorkload) -> Result<()> {
+        let Self { plan, state, .. } = *self;
+        unless_disk_is_full(
+            state.urgent_change().apply(|change| files::stage_settings(change, plan, state, workload)),
+        )?;
+        let renewal = config_files::begin_renewal(state, [files::sidecar_of(workload)]);
+        unless_disk_is_full(renewal.apply(|change| files::stage_enrolment(change, plan, state, workload))).map(drop)
     }
 
     /// Removes the restored workloads whose programs end before they have resumed their leases.
@@ -140,7 +151,7 @@ impl Workloads<'_> {
 
     /// Writes the Service of a workload that has ports.
     pub(crate) fn publish(&self, workload: &AddedWorkload) -> Result<()> {
-        files::change(|change| files::stage_service(change, self.state, &workload.spec))
+        Transaction::default().apply(|change| files::stage_service(change, self.state, &workload.spec))
     }
 
     /// Removes a workload by its unique name, and returns when its sidecar has drained.
@@ -154,7 +165,9 @@ impl Workloads<'_> {
             let mut next = registry.clone();
             let workload = next.begin_removal(cluster, name)?;
             if workload.kind == WorkloadKind::Stored {
-                self.record(&next).with_context(|| format!("{name} stays, because its removal cannot be stored"))?;
+                // The next start would bring the workload back, so this record cannot wait until a full disk has room.
+                let recorded = self.record(self.state.urgent_change(), &next);
+                recorded.with_context(|| format!("{name} stays, because its removal cannot be stored"))?;
             }
             *registry = next;
             workload
@@ -221,13 +234,20 @@ impl Workloads<'_> {
         self.record_when_possible(&registry)
     }
 
-    fn record(&self, registry: &Registry) -> Result<()> {
-        files::change(|change| files::stage_list(change, self.plan, self.state, &registry.list()))
+    fn record(&self, change: Transaction, registry: &Registry) -> Result<()> {
+        change.apply(|change| files::stage_list(change, self.plan, self.state, &registry.list()))
+    }
+
+    /// The workloads run without the reserve too, so its failure does not fail them.
+    fn fill_reserve(&self, registry: &Registry) {
+        if let Err(error) = full_disk::fill_reserve(self.state, self.plan.processes().len() + registry.list().len()) {
+            tracing::warn!(%error, "no room is set aside, so the mesh may not start on a full disk");
+        }
     }
 
     /// Records what has happened already. On a full disk, [`Self::catch_up_on_disk`] does that later.
     fn record_when_possible(&self, registry: &Registry) -> Result<()> {
-        let is_recorded = unless_disk_is_full(self.record(registry))?;
+        let is_recorded = unless_disk_is_full(self.record(Transaction::default(), registry))?;
         self.added.is_unrecorded.store(!is_recorded, Ordering::Relaxed);
         Ok(())
     }
@@ -241,10 +261,11 @@ impl Workloads<'_> {
     async fn start(&self, workload: &AddedWorkload) -> Result<()> {
         {
             let registry = self.added.registry.lock();
-            files::change(|change| {
+            Transaction::default().apply(|change| {
                 files::stage_list(change, self.plan, self.state, &registry.list())?;
                 files::stage_sidecar(change, self.plan, self.state, workload)
             })?;
+            self.fill_reserve(&registry);
         }
         self.start_sidecar(workload).await
     }

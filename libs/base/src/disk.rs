@@ -10,6 +10,7 @@ pub mod internal;
 #[cfg(unix)]
 mod private;
 mod replace;
+mod reserve;
 mod space;
 mod state_file;
 mod system;

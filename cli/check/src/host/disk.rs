@@ -7,7 +7,6 @@ use isthmus_base::disk::internal::lack_of_space;
 use crate::{finding::Finding, problems::DISK};
 
 pub(super) fn finding(directory: &Path) -> Option<Finding> {
-    let lack = lack_of_space(directory)?;
-    let message = format!("the disk of {} is full: {lack}", directory.display());
+    let message = lack_of_space(directory)?.diagnosis();
     Some(Finding::error(DISK, message).remedy("free some space; changes wait until then"))
 }

@@ -7,6 +7,7 @@ use isthmus_access::json::{list_at, text_at};
 use isthmus_client::federation;
 use isthmus_localmesh::{
     command_socket::{MeshCommand, send_command},
+    internal::waits_for_room,
     mesh::federation_admin_address,
     plan::{ClusterPlan, process::Role},
     state::StateDir,
@@ -31,11 +32,12 @@ pub async fn wait_until_ready(state: &StateDir, service: Service, cluster: &Clus
     let began = Instant::now();
     let ready = async {
         loop {
-            if let Some(mut status) = status(state).await {
-                let waits_for_room = lack_of_space(state.path()).is_some() && take_stopped_member(&mut status);
-                check_exits(&status, began.elapsed())?;
+            if let Some(status) = status(state).await {
+                let is_waiting = |process: &&ProcessStatus| waits_for_room(state, process);
+                let (waiting, others): (Vec<_>, Vec<_>) = processes(&status).partition(is_waiting);
+                check_exits(others, began.elapsed())?;
                 if status.first_response_ms.is_some() {
-                    if waits_for_room {
+                    if !waiting.is_empty() {
                         return Ok(());
                     }
                     if let Ok(member) = federation::status(federation_admin_address(cluster)).await {
@@ -50,17 +52,11 @@ pub async fn wait_until_ready(state: &StateDir, service: Service, cluster: &Clus
         let seconds = READY_TIMEOUT.as_secs();
         let remedy = match lack_of_space(state.path()) {
             // The log is on that disk, and so lacks the reason.
-            Some(lack) => format!("its disk is full ({lack}), so free some space and repeat the command"),
+            Some(full_disk) => full_disk.to_string(),
             None => format!("see `isthmus status` and {}", service.log(state)),
         };
         format!("the cluster is not ready after {seconds} s; {remedy}")
     })?
-}
-
-/// Removes the federation member from a status if it has ended since the start. Returns true if it did.
-fn take_stopped_member(status: &mut Status) -> bool {
-    let has_stopped = |process: &mut ProcessStatus| process.role == Role::Federation && process.last_exit.is_some();
-    status.clusters.iter_mut().any(|cluster| cluster.processes.extract_if(.., has_stopped).count() > 0)
 }
 
 /// Waits until a component keeps ending, and returns the reason.
@@ -68,7 +64,7 @@ pub async fn crash_loop(state: &StateDir) -> anyhow::Error {
     let began = Instant::now();
     loop {
         if let Some(status) = status(state).await
-            && let Err(error) = check_exits(&status, began.elapsed())
+            && let Err(error) = check_exits(processes(&status), began.elapsed())
         {
             return error;
         }
@@ -98,15 +94,19 @@ async fn status(state: &StateDir) -> Option<Status> {
     serde_json::from_value(send_command(state, &MeshCommand::Status).await.ok()?).ok()
 }
 
+fn processes(status: &Status) -> impl Iterator<Item = &ProcessStatus> {
+    status.clusters.iter().flat_map(|cluster| &cluster.processes)
+}
+
 /// Fails if a component keeps ending. Its last exit has to be within `waited`, because the user may just have mended the cause.
-fn check_exits(status: &Status, waited: Duration) -> Result<()> {
+fn check_exits<'a>(processes: impl IntoIterator<Item = &'a ProcessStatus>, waited: Duration) -> Result<()> {
     let keeps_ending = |process: &&ProcessStatus| {
         matches!(process.role, Role::Control | Role::Federation | Role::Gateway)
             && process.state == ProcessState::Restarting
             && process.restarts >= MAX_EXITS
             && Duration::from_millis(process.since_ms) <= waited
     };
-    match status.clusters.iter().flat_map(|cluster| &cluster.processes).find(keeps_ending) {
+    match processes.into_iter().find(keeps_ending) {
         Some(ProcessStatus { name, last_exit: Some(reason), .. }) => Err(anyhow!("{name} does not start: {reason}")),
         _ => Ok(()),
     }

@@ -31,7 +31,7 @@ pub fn remove_state(state: &Path) -> io::Result<Option<PathBuf>> {
 /// Returns true for what the mesh has written. `path` has the names below the state directory.
 fn is_own(path: &[&str]) -> bool {
     match path {
-        ["logs" | "lock" | "mesh.json" | "workloads.json" | "prometheus.yaml" | "alerts.yaml"] => true,
+        ["logs" | "reserve" | "lock" | "mesh.json" | "workloads.json" | "prometheus.yaml" | "alerts.yaml"] => true,
         [name] => name.ends_with(".sock"),
         // Everything beside the configuration may hold a key.
         ["clusters", _, name] => *name != "config",
@@ -85,7 +85,12 @@ mod tests {
     fn the_files_of_the_user_are_kept_each_time_and_no_key_is() {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("state");
-        let own = ["mesh.json", "clusters/a/control/ca/key", "clusters/a/config/workload.db.default.yaml"];
+        let own = [
+            "mesh.json",
+            "reserve/list-0.spare",
+            "clusters/a/control/ca/key",
+            "clusters/a/config/workload.db.default.yaml",
+        ];
         let users = ["notes.txt", "clusters/a/config/workload.yaml", "clusters/a/config/team/logs"];
         for name in ["state.kept", "state.kept-2"] {
             for file in own.iter().chain(&users).map(|file| state.join(file)) {

@@ -9,12 +9,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use isthmus_localmesh::state::{SYSTEM_DIR, StateDir};
+use isthmus_localmesh::{
+    internal::open_log,
+    state::{SYSTEM_DIR, StateDir},
+};
 use isthmus_runtime::{
-    disk::{
-        self,
-        internal::{Options, replace},
-    },
+    disk::internal::{Options, replace},
     users::current_user_id,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -83,9 +83,9 @@ impl Service {
         if state.is_running() {
             return Ok(());
         }
-        disk::make_dir(&state.path().join("logs"))?;
         let path = state.path().join(BACKGROUND_LOG);
-        let log = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+        let log = open_log(state, &path, File::options().write(true).truncate(true));
+        let log = log.with_context(|| format!("cannot write {}", path.display()))?;
         let mut command = Command::new(isthmus_binary()?);
         command.args(["host", "serve", "--state-dir"]).arg(state.path()).current_dir("/");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

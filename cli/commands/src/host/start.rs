@@ -106,8 +106,8 @@ fn store(state: &StateDir, plan: &Plan) -> Result<()> {
     let refusal = "the cluster stays stopped, and keeps its earlier settings";
     wait_for_free_addresses(plan).context(refusal)?;
     // The plan alone might still fit, and the start would then fail at the files that follow from it.
-    if let Some(lack) = lack_of_space(state.path()) {
-        bail!("{refusal}: the disk of {} is full ({lack}); free some space first", state.path().display());
+    if let Some(full_disk) = lack_of_space(state.path()) {
+        bail!("{refusal}: {full_disk}");
     }
     state.record_plan(plan).map(drop).context(refusal)
 }
@@ -120,11 +120,8 @@ fn print(state: &StateDir, plan: &Plan, service: Service, changed: &Changed, out
             "no service is installed, because that needs {missing}; after a reboot, run `isthmus host start` again"
         ));
     }
-    if let Some(lack) = lack_of_space(state.path()) {
-        stderr::write_line(format_args!(
-            "the disk of {} is full ({lack}); requests go on, and changes wait until you free some space",
-            state.path().display()
-        ));
+    if let Some(full_disk) = lack_of_space(state.path()) {
+        stderr::write_line(format_args!("requests go on, but changes wait, because {full_disk}"));
     }
     for sidecar in &changed.outdated_sidecars {
         stderr::write_line(format_args!(

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use isthmus_args::UpArgs;
 use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
+    internal::open_log,
     state::StateDir,
     status::Status,
 };
@@ -38,9 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub async fn detach(state: &StateDir, up: &UpArgs) -> Result<()> {
     let mut stop = ShutdownSignal::listen()?;
     drop(state.lock()?);
-    let logs = state.path().join("logs");
-    std::fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
-    let path = logs.join("up.log");
+    let path = state.path().join("logs/up.log");
     let mut background = spawn(state, up, &path)?;
     let (mut printed, mut first_response) = (0, None);
     loop {
@@ -48,7 +47,7 @@ pub async fn detach(state: &StateDir, up: &UpArgs) -> Result<()> {
         let log = std::fs::read_to_string(&path).unwrap_or_default();
         printed = print_new_steps(&log, printed);
         if let Some(exit_status) = exit_status {
-            return Err(exit_error(&log, &path, exit_status));
+            return Err(exit_error(state, &log, &path, exit_status));
         }
         if let Some(status) = query_status(state).await.filter(|status| status.first_response_ms.is_some()) {
             let since = *first_response.get_or_insert_with(Instant::now);
@@ -65,8 +64,9 @@ pub async fn detach(state: &StateDir, up: &UpArgs) -> Result<()> {
     }
 }
 
-fn spawn(state: &StateDir, up: &UpArgs, log: &Path) -> Result<Child> {
-    let log = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
+fn spawn(state: &StateDir, up: &UpArgs, log_path: &Path) -> Result<Child> {
+    let log = open_log(state, log_path, File::options().write(true).truncate(true));
+    let log = log.with_context(|| format!("cannot write {}", log_path.display()))?;
     let clusters: [OsString; 2] = match &up.file {
         Some(file) => ["--file".into(), file.into()],
         None => ["--clusters".into(), up.clusters.to_string().into()],
@@ -124,12 +124,13 @@ async fn terminate(background: &mut Child) -> Result<()> {
 }
 
 /// Returns the error that the background process has printed.
-fn exit_error(log: &str, log_path: &Path, status: ExitStatus) -> anyhow::Error {
-    match log.lines().rev().find_map(|line| line.strip_prefix("isthmus: ")) {
-        Some(reason) => anyhow!("{reason}"),
-        None if lack_of_space(log_path).is_some() => {
-            anyhow!("the mesh stopped during its start ({status}), and its disk is full; free some space")
-        }
+fn exit_error(state: &StateDir, log: &str, log_path: &Path, status: ExitStatus) -> anyhow::Error {
+    if let Some(reason) = log.lines().rev().find_map(|line| line.strip_prefix("isthmus: ")) {
+        return anyhow!("{reason}");
+    }
+    match lack_of_space(state.path()) {
+        // The log is on that disk, and so lacks the reason.
+        Some(full_disk) => anyhow!("the mesh stopped during its start ({status}), and {full_disk}"),
         None => anyhow!("the mesh stopped during its start ({status}); see {}", log_path.display()),
     }
 }

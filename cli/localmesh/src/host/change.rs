@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use isthmus_runtime::disk::internal::{Transaction, lack_of_space};
 
 use super::{
@@ -66,16 +66,14 @@ impl Changer {
         ensure!(earlier.host.as_ref() == Some(&change.from), "another change came first; repeat the command");
         check_port(change)?;
         // The federation member would not come back from its restart.
-        if let Some(lack) = lack_of_space(mesh.state.path()) {
-            bail!(
-                "the disk of {} is full ({lack}); free some space, and repeat the command",
-                mesh.state.path().display()
-            );
+        if let Some(full_disk) = lack_of_space(mesh.state.path()) {
+            return Err(full_disk.into());
         }
         let plan = Plan { host: Some(change.to.clone()), ..earlier };
         let (cluster, _) = plan.host_cluster()?;
         // Both ends of the trial get their room now, because the disk may fill up meanwhile.
-        let settings = config_files::stage_cluster(&plan, cluster, &mesh.state, None)?;
+        let mut settings = Transaction::default();
+        config_files::stage_cluster(&mut settings, &plan, cluster, &mesh.state, None)?;
         let reversal = settings.reversal()?;
         let mut record = Transaction::default();
         mesh.state.stage_plan(&mut record, &plan)?;

@@ -183,7 +183,7 @@ impl Spawner {
     }
 
     fn spawn(&self, managed: &ManagedProcess) -> io::Result<Child> {
-        let log = log::open(&self.log(&managed.process))?;
+        let log = log::open(&self.state, &self.log(&managed.process))?;
         let mut command = match &managed.invocation {
             Some(Invocation { arguments, environment, directory, .. }) => {
                 let mut command = Command::new(&*self.binary.lock());

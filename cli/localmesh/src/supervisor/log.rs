@@ -8,15 +8,14 @@ use std::{
     time::Duration,
 };
 
+use crate::{full_disk::open_log, state::StateDir};
+
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const TAIL_BYTES: u64 = 4096;
 const MAX_LINE_CHARACTERS: usize = 800;
 
-pub(super) fn open(path: &Path) -> io::Result<File> {
-    if let Some(dir) = path.parent() {
-        fs::create_dir_all(dir)?;
-    }
-    let file = OpenOptions::new().create(true).read(true).append(true).open(path)?;
+pub(super) fn open(state: &StateDir, path: &Path) -> io::Result<File> {
+    let file = open_log(state, path, OpenOptions::new().read(true).append(true))?;
     // A full disk must not keep the process from starting.
     let _ = finish_line(&file);
     // The lock lasts until the last process that inherits the file has ended. Without locks, nobody is waited for.

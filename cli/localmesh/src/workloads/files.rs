@@ -38,13 +38,6 @@ pub(super) fn stage_list(
     config_files::stage_prometheus(change, &plan.clone().with_added(workloads), state)
 }
 
-/// Makes one change of files: all that `stage` adds to it, or nothing.
-pub(super) fn change(stage: impl FnOnce(&mut Transaction) -> Result<()>) -> Result<()> {
-    let mut change = Transaction::default();
-    stage(&mut change)?;
-    Ok(change.commit()?)
-}
-
 pub(super) fn sidecar_of(workload: &AddedWorkload) -> Process {
     let name = sidecar_name(&workload.name);
     Process { cluster: workload.spec.cluster.clone(), name, role: Role::Proxy, address: workload.address }
@@ -52,6 +45,16 @@ pub(super) fn sidecar_of(workload: &AddedWorkload) -> Process {
 
 /// Adds the configuration and the enrolment of a workload's sidecar.
 pub(super) fn stage_sidecar(
+    change: &mut Transaction,
+    plan: &Plan,
+    state: &StateDir,
+    workload: &AddedWorkload,
+) -> Result<()> {
+    stage_settings(change, plan, state, workload)?;
+    stage_enrolment(change, plan, state, workload)
+}
+
+pub(super) fn stage_settings(
     change: &mut Transaction,
     plan: &Plan,
     state: &StateDir,
@@ -71,8 +74,18 @@ pub(super) fn stage_sidecar(
     }
     config.extend(spec.sidecar.clone());
     make_dir(&state.process_dir(&cluster.name, &process.name))?;
-    config_files::stage_yaml(change, &state.process_config(&cluster.name, &process.name), config)?;
-    config_files::stage_enrolment(change, &plan, cluster, state, &process)
+    config_files::stage_yaml(change, &state.process_config(&cluster.name, &process.name), config)
+}
+
+pub(super) fn stage_enrolment(
+    change: &mut Transaction,
+    plan: &Plan,
+    state: &StateDir,
+    workload: &AddedWorkload,
+) -> Result<()> {
+    let plan = plan.clone().with_added(std::slice::from_ref(workload));
+    let cluster = plan.find_cluster(workload.spec.cluster.as_str())?;
+    config_files::stage_enrolment(change, &plan, cluster, state, &sidecar_of(workload))
 }
 
 /// Deletes what a sidecar has stored. The directory stays, because a full disk would refuse a new one.
@@ -188,7 +201,7 @@ mod tests {
         fs::create_dir_all(&folder).unwrap();
         for (metadata, is_written) in [("{name: shop, namespace: other}", true), ("{name: shop}", false)] {
             fs::write(folder.join("shop.yaml"), format!("kind: Service\nmetadata: {metadata}\n")).unwrap();
-            change(|change| stage_service(change, &state, &spec)).unwrap();
+            Transaction::default().apply(|change| stage_service(change, &state, &spec)).unwrap();
             let text = fs::read_to_string(service_file(&state, &spec)).unwrap();
             assert_eq!(text.contains("kind: Service\n"), is_written, "{text}");
             assert!(text.contains("kind: ServiceExport\n"), "{text}");

@@ -1,5 +1,7 @@
 //! What a change of the workloads leaves behind if a file cannot be written, or if a sidecar does not start.
 
+mod full_disk;
+
 use std::{fs, path::Path};
 
 use super::{replacement::ReplaceRequest, *};
@@ -20,7 +22,10 @@ fn wiki(port: &str) -> WorkloadSpec {
 
 impl Fixture {
     fn new() -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        Self::in_dir(tempfile::tempdir().unwrap())
+    }
+
+    fn in_dir(dir: tempfile::TempDir) -> Self {
         let plan = bookinfo::without_workloads(1, 233).unwrap();
         let state = StateDir::new(dir.path()).unwrap();
         config_files::write(&plan, &state).unwrap();

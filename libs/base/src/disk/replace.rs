@@ -5,7 +5,7 @@
 
 use std::{
     fs,
-    io::{self, Write},
+    io::{self, Seek, Write},
     path::{Path, PathBuf},
 };
 
@@ -57,19 +57,33 @@ impl Staged {
         options: Options,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> Result<Self, DiskError> {
+        Self::in_file(Temporary::beside, path, options, write)
+    }
+
+    /// As [`Self::new`], in the temporary file that `open` returns for the target.
+    pub(super) fn in_file(
+        open: impl FnOnce(&Path) -> io::Result<Temporary>,
+        path: &Path,
+        options: Options,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<Self, DiskError> {
         let stage = || {
             let target = system::follow_links(path)?;
             // Root could otherwise replace /dev/null.
             if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
                 return Err(io::Error::other("it is not a regular file"));
             }
-            let mut temporary = Temporary::beside(&target)?;
+            let mut temporary = open(&target)?;
             write(&mut temporary.file)?;
+            let size = temporary.file.stream_position()?;
+            // A spare file is longer than its new content.
+            if temporary.file.metadata()?.len() > size {
+                temporary.file.set_len(size)?;
+            }
             system::inherit_access(&temporary.file, &target, options.mode)?;
             if options.is_synced {
                 temporary.file.sync_all()?;
             }
-            let size = temporary.file.metadata()?.len();
             Ok(Self { temporary, target, options, size })
         };
         stage().map_err(|error| DiskError::io("write", path, error))

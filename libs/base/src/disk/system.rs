@@ -5,7 +5,7 @@
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::{
     fs::{self, DirBuilder, File, Metadata, OpenOptions},
-    io,
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
@@ -32,6 +32,17 @@ pub(super) fn create_private_dirs(path: &Path) -> io::Result<()> {
     #[cfg(unix)]
     builder.mode(0o700);
     builder.recursive(true).create(path)
+}
+
+/// Gives an empty file a size, and the blocks for it.
+pub(super) fn allocate(mut file: &File, bytes: u64) -> io::Result<()> {
+    // Unlike blocks that were written, these can be overwritten in place on Btrfs too.
+    #[cfg(target_os = "linux")]
+    match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
+        Err(rustix::io::Errno::OPNOTSUPP) => {}
+        allocated => return Ok(allocated?),
+    }
+    io::copy(&mut io::repeat(0).take(bytes), &mut file).map(drop)
 }
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
@@ -63,6 +74,17 @@ fn is_trusted(link: &Metadata) -> bool {
 
 #[cfg(not(unix))]
 fn is_trusted(_: &Metadata) -> bool {
+    true
+}
+
+/// Returns true for a file of the user of this process.
+#[cfg(unix)]
+pub(super) fn is_own(file: &Metadata) -> bool {
+    file.uid() == rustix::process::geteuid().as_raw()
+}
+
+#[cfg(not(unix))]
+pub(super) fn is_own(_: &Metadata) -> bool {
     true
 }
 

@@ -24,9 +24,8 @@ pub(super) struct TemporaryName(pub(super) PathBuf);
 impl Temporary {
     /// Creates an empty file in the directory of `target`.
     pub(super) fn beside(target: &Path) -> io::Result<Self> {
-        let name = target.file_name().unwrap_or_default().to_string_lossy();
         loop {
-            let path = target.with_file_name(format!(".{name}.{}.{}.tmp", std::process::id(), fastrand::u64(..)));
+            let path = path_beside(target);
             let file = system::create_private(&path)?;
             // Some network file systems have no locks.
             let _ = file.lock();
@@ -36,6 +35,20 @@ impl Temporary {
             }
         }
     }
+
+    /// Moves a spare file into the directory of `target`. Writes begin at its start, and use the room that it has.
+    pub(super) fn from_spare(spare: &Path, target: &Path) -> io::Result<Self> {
+        let name = TemporaryName(path_beside(target));
+        std::fs::rename(spare, &name.0)?;
+        let file = OpenOptions::new().write(true).open(&name.0)?;
+        let _ = file.lock();
+        if system::is_linked(&file, &name.0)? { Ok(Self { name, file }) } else { Err(io::ErrorKind::NotFound.into()) }
+    }
+}
+
+fn path_beside(target: &Path) -> PathBuf {
+    let name = target.file_name().unwrap_or_default().to_string_lossy();
+    target.with_file_name(format!(".{name}.{}.{}.tmp", std::process::id(), fastrand::u64(..)))
 }
 
 impl Drop for TemporaryName {

@@ -10,13 +10,17 @@ use std::{
 use super::{
     DiskError,
     replace::{Options, Staged, sync_dir},
+    reserve::Reserve,
     system,
 };
 
 /// Files that change together. Dropping it changes nothing.
 #[derive(Default)]
 #[must_use]
-pub struct Transaction(Vec<Step>);
+pub struct Transaction {
+    steps: Vec<Step>,
+    reserve: Option<Reserve>,
+}
 
 enum Step {
     Replace(Staged),
@@ -24,18 +28,37 @@ enum Step {
 }
 
 impl Transaction {
+    /// Begins a change that has to work on a full disk too, and then takes spare files of the reserve.
+    pub fn with_reserve(reserve: Reserve) -> Self {
+        Self { steps: vec![], reserve: Some(reserve) }
+    }
+
+    /// Commits all that `stage` adds, or nothing. Returns what `stage` returns.
+    ///
+    /// # Errors
+    /// Those of `stage` and of [`Self::commit`].
+    pub fn apply<T, E: From<DiskError>>(mut self, stage: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
+        let staged = stage(&mut self)?;
+        self.commit()?;
+        Ok(staged)
+    }
+
     /// Adds the new content of a file.
     ///
     /// # Errors
     /// [`DiskError::Io`].
     pub fn write(&mut self, path: &Path, bytes: &[u8], options: Options) -> Result<(), DiskError> {
-        self.0.extend(Staged::unless_current(path, bytes, options)?.map(Step::Replace));
+        let staged = match (Staged::unless_current(path, bytes, options), &self.reserve) {
+            (Err(failure), Some(reserve)) => Some(reserve.stage_after(failure, path, bytes, options)?),
+            (staged, _) => staged?,
+        };
+        self.steps.extend(staged.map(Step::Replace));
         Ok(())
     }
 
     /// Adds the removal of a file, which need not exist.
     pub fn remove(&mut self, path: &Path) {
-        self.0.push(Step::Remove(path.to_owned()));
+        self.steps.push(Step::Remove(path.to_owned()));
     }
 
     /// Returns the transaction that takes this one back. It has its room on the disk from now on.
@@ -44,7 +67,7 @@ impl Transaction {
     /// [`DiskError::Io`].
     pub fn reversal(&self) -> Result<Self, DiskError> {
         let mut steps = vec![];
-        for step in self.0.iter().rev() {
+        for step in self.steps.iter().rev() {
             let (path, options) = match step {
                 Step::Replace(staged) => (&staged.target, staged.options),
                 Step::Remove(path) => (path, Options::KEEP_MODE),
@@ -54,7 +77,7 @@ impl Transaction {
                 None => Step::Remove(path.clone()),
             });
         }
-        Ok(Self(steps))
+        Ok(Self { steps, reserve: None })
     }
 
     /// Carries the steps out in their order.
@@ -63,7 +86,7 @@ impl Transaction {
     /// [`DiskError::Io`].
     pub fn commit(self) -> Result<(), DiskError> {
         let mut directories = BTreeSet::new();
-        for step in self.0 {
+        for step in self.steps {
             directories.extend(match step {
                 Step::Replace(staged) => staged.rename()?,
                 Step::Remove(path) => match fs::remove_file(&path) {
