@@ -46,10 +46,7 @@ pub(crate) fn router(reconciler: Handle, authors: Authors) -> Router {
             "/api/dns",
             get(|State(reconciler): State<Handle>| table(reconciler, Some(LargeTable::Dns), |rows| rows.dns)),
         )
-        .route(
-            "/api/failover",
-            get(|State(reconciler): State<Handle>| table(reconciler, Some(LargeTable::Failover), |rows| rows.failover)),
-        )
+        .route("/api/failover", get(failover))
         .route("/api/history", get(|State(reconciler): State<Handle>| rows(reconciler, |rows| rows.history)))
         .route("/api/simulate", get(simulate))
         .route(
@@ -81,6 +78,13 @@ struct EndpointsQuery {
 
 async fn endpoints(State(reconciler): State<Handle>, Query(query): Query<EndpointsQuery>) -> Response {
     table(reconciler, Some(LargeTable::Endpoints(query.service)), |rows| rows.endpoints).await
+}
+
+async fn failover(State(reconciler): State<Handle>) -> Response {
+    match reconciler.call(|reconciler| reconciler.whole_failover_rows()).await {
+        Some(rows) => Json(rows).into_response(),
+        None => (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping").into_response(),
+    }
 }
 
 async fn calls(State(reconciler): State<Handle>) -> Response {

@@ -7,6 +7,7 @@
 //! | [`operations`] | starts, lists and cancels operations |
 //! | [`active`] | pure: merges what each cluster knows of the active operations |
 //! | [`status`] | where requests go, and why |
+//! | [`system_services`] | pure: the Services of Kubernetes and of the mesh that tables leave out |
 //! | [`history`] | past events of all clusters |
 //! | [`regions`] | expands `region:NAME` |
 //! | [`forecast`], [`findings`] | asks a control plane for its simulation; what that has found, as text |
@@ -27,6 +28,7 @@ mod regions;
 mod rejected_policies;
 mod simulate;
 mod status;
+mod system_services;
 
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use isthmus_api::internal::WholeFailoverRow;
 use isthmus_config::{
     compile::{FailoverByService, ServiceFailover},
     resource::kubernetes::CAPACITY_ANNOTATION,
@@ -41,6 +42,18 @@ impl Failover {
             ..self.row(service, service_failover, health, now)
         };
         failover_by_service.iter().map(row).collect()
+    }
+
+    /// Adds the answers of the callers' own proxies to a row.
+    pub(crate) fn with_own_answers(&self, row: FailoverRow, now: Duration) -> WholeFailoverRow {
+        let service = row.service.parse::<ServiceName>();
+        let mut whole = WholeFailoverRow::from(row);
+        if let Ok(service) = service {
+            let answers = self.steering.recent_own_answers(now, &service);
+            whole.own_answers_per_second = per_second(answers.requests, now);
+            whole.own_errors_per_second = per_second(answers.errors, now);
+        }
+        whole
     }
 
     fn row(

@@ -198,6 +198,12 @@ impl TrafficSteering {
         self.reports(service).map_or(0, |reports| reports.refused.sum(now, RATE_WINDOW, Duration::ZERO).requests)
     }
 
+    /// Returns the errors and the 4xx that the callers' own proxies have made in the last [`RATE_WINDOW`].
+    pub(super) fn recent_own_answers(&self, now: Duration, service: &ServiceName) -> RequestStats {
+        let answers = self.reports(service).map(|reports| reports.own_answers.sum(now, RATE_WINDOW, Duration::ZERO));
+        answers.unwrap_or_default()
+    }
+
     /// Returns the results of requests to a service in one cluster in the last [`RATE_WINDOW`].
     #[must_use]
     pub fn recent_stats(&self, now: Duration, service: &ServiceName, cluster: &ClusterName) -> RequestStats {

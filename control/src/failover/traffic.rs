@@ -237,6 +237,8 @@ pub(super) mod tests {
         assert_eq!(traffic.baselines()[&cart()].requests, counts[0], "answers before a drill are no rise");
         assert_eq!(traffic.rejected_before(&cart()), 6);
         assert_eq!(steering.refused_recently(now, &cart()), 0);
+        let shown = steering.recent_own_answers(now, &cart());
+        assert_eq!([shown.requests, shown.errors], [10, 4]);
         assert_eq!(steering.recent_stats(now, &cart(), &name("eu")).requests, 0);
     }
 }

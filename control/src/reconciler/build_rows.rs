@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use isthmus_api::internal::WholeFailoverRow;
 use isthmus_mesh::{
     mcs::PortProtocol,
     model::{ClusterHealth, Endpoint, Endpoints, Group, RemoteCluster, Resource, Service},
@@ -11,7 +12,7 @@ use isthmus_mesh::{
 
 use super::Reconciler;
 use crate::{
-    api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, LargeTable, RequestOutcomes, Rows, ServiceRow},
+    api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, FailoverRow, LargeTable, RequestOutcomes, Rows, ServiceRow},
     objects::is_rejected,
 };
 
@@ -36,13 +37,21 @@ impl Reconciler {
                 LargeTable::Dns => {
                     rows.dns = services.filter(|one| one.clusterset).map(|one| self.dns_row(one)).collect()
                 }
-                LargeTable::Failover => {
-                    let failover = self.failover.rows(&self.compiled.failover_by_service, &self.health, now);
-                    rows.failover = self.with_spilled(failover);
-                    rows.failover.iter_mut().for_each(|row| self.note_inherited_policies(row));
-                }
+                LargeTable::Failover => rows.failover = self.failover_rows(now),
             }
         }
+        rows
+    }
+
+    /// Returns the rows of `/api/failover`.
+    pub(crate) fn whole_failover_rows(&self) -> Vec<WholeFailoverRow> {
+        let now = Duration::from_millis(self.now_ms());
+        self.failover_rows(now).into_iter().map(|row| self.failover.with_own_answers(row, now)).collect()
+    }
+
+    fn failover_rows(&self, now: Duration) -> Vec<FailoverRow> {
+        let mut rows = self.with_spilled(self.failover.rows(&self.compiled.failover_by_service, &self.health, now));
+        rows.iter_mut().for_each(|row| self.note_inherited_policies(row));
         rows
     }
 

@@ -4,6 +4,8 @@
 pub mod dashboard;
 mod failover;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod operations;
 mod rollouts;
 mod simulation;

@@ -21,7 +21,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::future::join_all;
 use isthmus_access::target::MeshTarget;
-use isthmus_api::{FailoverRow, OperationRow, StartRequest};
+use isthmus_api::{OperationRow, StartRequest, internal::WholeFailoverRow};
 use isthmus_args::{ClusterSelector, QueryArgs};
 use isthmus_dashboard::api::overview::Problem;
 use isthmus_mesh::statement::operation::Action;
@@ -135,7 +135,7 @@ async fn new_problems(control: &ControlPlane, within: Duration) -> Vec<Problem> 
         .collect()
 }
 
-async fn query_failover(controls: &ControlPlanes) -> Result<Responses<Vec<FailoverRow>>> {
+async fn query_failover(controls: &ControlPlanes) -> Result<Responses<Vec<WholeFailoverRow>>> {
     controls.query("/api/failover").await
 }
 

@@ -21,6 +21,7 @@ use super::{
     open_connections::{connections_left_behind, open_connections},
     operations,
     rejected_policies::{self, RejectedPolicy},
+    system_services,
 };
 use crate::dashboard::headline;
 
@@ -85,9 +86,14 @@ async fn problems(controls: &ControlPlanes, unreachable: &[UnreachableControl], 
     vec![]
 }
 
-/// Returns the rows of one service, or all sorted by service. Importers stay in the mesh's order.
+/// Returns the rows of one service, or those of all but the system's unused Services, sorted by service. Importers
+/// stay in the mesh's order.
 fn filter_and_sort(rows: impl Iterator<Item = FailoverRow>, service: Option<&str>) -> Vec<FailoverRow> {
     let mut rows: Vec<_> = rows.filter(|row| service.is_none_or(|service| row.service == service)).collect();
+    if service.is_none() {
+        let unused = system_services::unused(rows.iter());
+        rows.retain(|row| !unused.contains(&row.service));
+    }
     rows.sort_by(|a, b| a.service.cmp(&b.service));
     rows
 }
@@ -318,6 +324,13 @@ pub mod tests {
             [["shop/a", "us", "none"], ["shop/cart", "us", "eu"], ["shop/cart", "eu", "eu"]]
         );
         assert!(lines[5].contains("3m 20s") && lines[5].contains("default"), "{text}");
+    }
+
+    #[test]
+    fn an_unused_service_of_the_system_is_shown_only_by_its_name() {
+        let rows = || [system_services::tests::idle_row("kube-system/kube-dns", "us", "us")].into_iter();
+        assert_eq!(filter_and_sort(rows(), None).len(), 0);
+        assert_eq!(filter_and_sort(rows(), Some("kube-system/kube-dns")).len(), 1);
     }
 
     #[test]

@@ -6,14 +6,14 @@ use std::{
     time::Duration,
 };
 
-use isthmus_api::{FailoverRow, RATE_WINDOW, TierClusterRow};
+use isthmus_api::{FailoverRow, RATE_WINDOW, TierClusterRow, internal::WholeFailoverRow};
 use isthmus_mesh::failover::{connections::OpenCount, drill};
 
 use super::{
-    rates::{RequestRate, importer_rate, rate_limited, service_rate},
+    rates::{RequestRate, forwarded_rate, importer_rate, rate_limited, service_rate},
     report::{DrillEnd, ErrorIncrease, ImporterReport, OpenConnections, Proof, Report, ServiceMove},
 };
-use crate::failover::{control_planes::UnreachableControl, preview::Preview, regions::Clusters};
+use crate::failover::{control_planes::UnreachableControl, preview::Preview, regions::Clusters, system_services};
 
 /// A smaller fraction of traffic counts as none. It is a rounding error of the weights.
 const MIN_TRAFFIC: f64 = 0.0005;
@@ -37,6 +37,11 @@ struct ServiceTraffic {
     /// The connections to the drilled cluster at the last query.
     open: Option<OpenCount>,
     rate_before: RequestRate,
+    /// True if it had steady requests before the drill. Those that a caller's own proxy answers count neither here nor in the
+    /// next field, because they need no cluster.
+    was_steady: bool,
+    /// True if it has had requests since the start.
+    has_requests: bool,
     /// The number of requests since the start: the sum of each rate times the time since the previous query.
     requests: f64,
     failed: f64,
@@ -44,13 +49,13 @@ struct ServiceTraffic {
 
 impl ServiceTraffic {
     fn proof(&self, end: &DrillEnd) -> Proof {
-        let has_traffic = self.requests > 0.0 || self.open.is_some_and(|count| count.open > count.to_pods);
+        let has_traffic = self.has_requests || self.open.is_some_and(|count| count.open > count.to_pods);
         // Denials and rejections are answers too. Only control counts them, and stops the drill for them.
         let is_in_doubt = matches!(end, DrillEnd::Aborted { .. }) || self.has_error_increase();
         match self.moved_after {
             Some(_) if self.is_served_elsewhere && is_in_doubt => Proof::Unproved,
             Some(_) if self.is_served_elsewhere => Proof::Served,
-            Some(_) if self.rate_before.requests >= MIN_STEADY_RATE => Proof::Unanswered,
+            Some(_) if self.was_steady => Proof::Unanswered,
             None if self.is_private => Proof::Private,
             None if has_traffic => Proof::Stayed,
             _ => Proof::NoTraffic,
@@ -106,14 +111,15 @@ pub struct Progress<'a> {
 
 impl DrillMonitor {
     /// Creates a monitor from the traffic before the drill.
-    pub fn new(clusters: &Clusters, responses: &[(String, Vec<FailoverRow>)]) -> Self {
+    pub fn new(clusters: &Clusters, responses: &[(String, Vec<WholeFailoverRow>)]) -> Self {
         let mut monitor = Self {
             drilled: clusters.iter().map(ToString::to_string).collect(),
             importers: BTreeMap::new(),
             last_poll: Duration::ZERO,
             unreachable: BTreeMap::new(),
         };
-        let rows = || responses.iter().flat_map(|(_, rows)| rows);
+        let whole_rows = || responses.iter().flat_map(|(_, rows)| rows);
+        let rows = || whole_rows().map(|whole| &whole.row);
         let drilled = &monitor.drilled;
         let is_shared = |row: &&FailoverRow| {
             let servers = || row.clusters.iter().map(|one| one.cluster.as_str());
@@ -122,17 +128,22 @@ impl DrillMonitor {
             servers().any(|cluster| drilled.contains(cluster)) && involved.any(|cluster| !drilled.contains(cluster))
         };
         let shared: BTreeSet<_> = rows().filter(is_shared).map(|row| row.service.as_str()).collect();
-        for row in rows() {
+        let unused = system_services::unused(rows());
+        for whole in whole_rows() {
+            let row = &whole.row;
             let importer = monitor.importers.entry(row.importer.clone()).or_default();
+            if unused.contains(&row.service) {
+                continue;
+            }
             let before = traffic_split(row);
             let used_drilled_cluster = uses_any(&before, drilled);
-            let rate_before = service_rate(row);
             let service = ServiceTraffic {
                 current: before.clone(),
                 before,
                 used_drilled_cluster,
                 is_private: !shared.contains(row.service.as_str()),
-                rate_before,
+                rate_before: service_rate(whole),
+                was_steady: forwarded_rate(row).requests >= MIN_STEADY_RATE,
                 ..ServiceTraffic::default()
             };
             importer.services.insert(row.service.clone(), service);
@@ -149,27 +160,29 @@ impl DrillMonitor {
     pub fn update(
         &mut self,
         elapsed: Duration,
-        responses: &[(String, Vec<FailoverRow>)],
+        responses: &[(String, Vec<WholeFailoverRow>)],
         unreachable: Vec<UnreachableControl>,
     ) {
         let seconds = elapsed.saturating_sub(self.last_poll).as_secs_f64();
         self.last_poll = elapsed;
         self.unreachable.extend(unreachable.into_iter().map(|control| (control.cluster, control.reason)));
         let present: BTreeSet<_> =
-            responses.iter().flat_map(|(_, rows)| rows).map(|row| row.importer.as_str()).collect();
+            responses.iter().flat_map(|(_, rows)| rows).map(|whole| whole.row.importer.as_str()).collect();
         for (name, importer) in self.importers.iter_mut().filter(|(name, _)| present.contains(name.as_str())) {
             (importer.rate, importer.error_ratio) = importer_rate(name, responses);
             importer.requests += importer.rate * seconds;
             importer.failed += importer.rate * importer.error_ratio * seconds;
             importer.rate_limited += rate_limited(name, responses) * seconds;
         }
-        for row in responses.iter().flat_map(|(_, rows)| rows) {
+        for whole in responses.iter().flat_map(|(_, rows)| rows) {
+            let row = &whole.row;
             let Some(importer) = self.importers.get_mut(&row.importer) else { continue };
             let used = row.clusters.iter().filter(|cluster| cluster.requests_per_second > 0.0);
             let slowest_p90_ms = used.map(|cluster| cluster.p90_ms).max().unwrap_or(0);
             importer.slowest_p90_ms = importer.slowest_p90_ms.max(slowest_p90_ms);
             let Some(service) = importer.services.get_mut(&row.service) else { continue };
-            let rate = service_rate(row);
+            service.has_requests |= forwarded_rate(row).requests > 0.0;
+            let rate = service_rate(whole);
             service.requests += rate.requests * seconds;
             service.failed += rate.failed * seconds;
             service.current = traffic_split(row);

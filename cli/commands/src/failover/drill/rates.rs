@@ -1,6 +1,6 @@
 //! Pure: request rates of services and importing clusters, from the rows of `/api/failover`.
 
-use isthmus_api::FailoverRow;
+use isthmus_api::{FailoverRow, internal::WholeFailoverRow};
 use isthmus_mesh::failover::drill::RequestCounts;
 
 /// Requests per second.
@@ -26,8 +26,8 @@ impl RequestRate {
 }
 
 /// Returns the requests per second of an importing cluster, and the fraction of them that fails.
-pub fn importer_rate(importer: &str, responses: &[(String, Vec<FailoverRow>)]) -> (f64, f64) {
-    let rows = responses.iter().flat_map(|(_, rows)| rows).filter(|row| row.importer == importer);
+pub fn importer_rate(importer: &str, responses: &[(String, Vec<WholeFailoverRow>)]) -> (f64, f64) {
+    let rows = responses.iter().flat_map(|(_, rows)| rows).filter(|whole| whole.row.importer == importer);
     let total = rows.map(service_rate).fold(RequestRate::default(), |sum, rate| RequestRate {
         requests: sum.requests + rate.requests,
         failed: sum.failed + rate.failed,
@@ -35,8 +35,17 @@ pub fn importer_rate(importer: &str, responses: &[(String, Vec<FailoverRow>)]) -
     (total.requests, total.error_ratio())
 }
 
-/// Returns the rate of one service. Refused requests count as failed.
-pub fn service_rate(row: &FailoverRow) -> RequestRate {
+/// Returns the rate of one service as control counts it for a drill: with the errors and the 4xx of the callers' own proxies.
+pub fn service_rate(whole: &WholeFailoverRow) -> RequestRate {
+    let forwarded = forwarded_rate(&whole.row);
+    RequestRate {
+        requests: forwarded.requests + whole.own_answers_per_second,
+        failed: forwarded.failed + whole.own_errors_per_second,
+    }
+}
+
+/// Returns the rate of the requests for which a cluster was sought. Refused requests count as failed.
+pub fn forwarded_rate(row: &FailoverRow) -> RequestRate {
     let refused = row.refused_per_second;
     row.clusters.iter().fold(RequestRate { requests: refused, failed: refused }, |sum, cluster| RequestRate {
         requests: sum.requests + cluster.requests_per_second,
@@ -45,7 +54,7 @@ pub fn service_rate(row: &FailoverRow) -> RequestRate {
 }
 
 /// Returns the attempts per second of an importing cluster that exceed a rate limit.
-pub fn rate_limited(importer: &str, responses: &[(String, Vec<FailoverRow>)]) -> f64 {
-    let rows = responses.iter().flat_map(|(_, rows)| rows).filter(|row| row.importer == importer);
-    rows.flat_map(|row| &row.clusters).fold(0.0, |sum, cluster| sum + cluster.rate_limited_per_second)
+pub fn rate_limited(importer: &str, responses: &[(String, Vec<WholeFailoverRow>)]) -> f64 {
+    let rows = responses.iter().flat_map(|(_, rows)| rows).filter(|whole| whole.row.importer == importer);
+    rows.flat_map(|whole| &whole.row.clusters).fold(0.0, |sum, cluster| sum + cluster.rate_limited_per_second)
 }

@@ -4,16 +4,19 @@ use isthmus_dashboard::api::{
 };
 
 use super::*;
-use crate::failover::status::tests::{sample_cluster, sample_row};
+use crate::failover::{
+    status::tests::{sample_cluster, sample_row},
+    system_services::tests::idle_row,
+};
 
 /// Two services of us: shop/cart, of whose requests eu gets this fraction, and shop/only, which only eu offers.
-pub fn responses(eu: f64, error_rate: f64) -> Vec<(String, Vec<FailoverRow>)> {
+pub fn responses(eu: f64, error_rate: f64) -> Vec<(String, Vec<WholeFailoverRow>)> {
     let mut clusters = vec![sample_cluster("eu", eu), sample_cluster("us", 1.0 - eu)];
     for cluster in &mut clusters {
         (cluster.error_rate, cluster.rate_limited_per_second) = (error_rate, error_rate * 50.0);
     }
     let only = sample_row("shop/only", "us", vec![sample_cluster("eu", 1.0)]);
-    vec![("us".into(), vec![sample_row("shop/cart", "us", clusters), only])]
+    vec![("us".into(), vec![sample_row("shop/cart", "us", clusters).into(), only.into()])]
 }
 
 /// A drill of eu, in which shop/cart moves within 400 ms and shop/only cannot.
@@ -53,7 +56,7 @@ fn service_without_fallback_is_found() {
     let mut monitor = sample_monitor();
     assert_eq!(monitor.service_without_fallback(), None);
     let unserved = sample_row("shop/only", "us", vec![sample_cluster("eu", 0.0)]);
-    monitor.update(Duration::from_secs(2), &[("us".into(), vec![unserved])], vec![]);
+    monitor.update(Duration::from_secs(2), &[("us".into(), vec![unserved.into()])], vec![]);
     assert_eq!(monitor.service_without_fallback(), Some(("us", "shop/only")));
 }
 
@@ -66,7 +69,7 @@ fn error_increase_includes_refused_requests() {
     assert_eq!(report.describe_error_increases().unwrap(), "shop/cart from us: 47.1 %, 0.0 % before");
     let mut refused = sample_monitor();
     let row = FailoverRow { refused_per_second: 10.0, ..sample_row("shop/only", "us", vec![]) };
-    refused.update(Duration::from_secs(3), &[("us".into(), vec![row])], vec![]);
+    refused.update(Duration::from_secs(3), &[("us".into(), vec![row.into()])], vec![]);
     let report = refused.into_report("us", Duration::from_secs(3), DrillEnd::Completed);
     assert_eq!((report.error_increases.len(), report.error_increases[0].service.as_str()), (1, "shop/only"));
     assert!(report.importers[0].failed >= 16.0, "refused requests are counted");
@@ -78,7 +81,7 @@ fn failure(importer: &str, before: &[(&str, f64)], during: &[(&str, f64)], has_r
         let mut clusters: Vec<_> = split.iter().map(|(name, part)| sample_cluster(name, *part)).collect();
         clusters.iter_mut().filter(|_| !has_requests).for_each(|cluster| cluster.requests_per_second = 0.0);
         let row = FailoverRow { excluded: BTreeMap::new(), ..sample_row("shop/db", importer, clusters) };
-        vec![(importer.to_owned(), vec![row])]
+        vec![(importer.to_owned(), vec![row.into()])]
     };
     let mut monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &responses(before));
     monitor.update(Duration::from_secs(1), &responses(during), vec![]);
@@ -108,7 +111,7 @@ fn requests_that_moved_and_got_no_answer_fail_a_drill() {
     let mut monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &responses(1.0, 0.0));
     let mut waiting = responses(0.0, 0.0);
     waiting[0].1.truncate(1);
-    waiting[0].1[0].clusters.iter_mut().for_each(|cluster| cluster.requests_per_second = 0.0);
+    waiting[0].1[0].row.clusters.iter_mut().for_each(|cluster| cluster.requests_per_second = 0.0);
     monitor.update(Duration::from_secs(1), &waiting, vec![]);
     let failure = monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).failure().unwrap();
     assert!(failure.starts_with("no other cluster has answered the requests for shop/cart"), "{failure}");
@@ -138,7 +141,8 @@ fn a_new_rejection_of_moved_requests_fails_a_drill() {
 #[test]
 fn traffic_that_moves_between_drilled_clusters_has_not_left() {
     let region = ["eu", "us"].map(|name| name.parse().unwrap()).into();
-    let served_by = |name| vec![("ap".into(), vec![sample_row("shop/cart", "ap", vec![sample_cluster(name, 1.0)])])];
+    let served_by =
+        |name| vec![("ap".into(), vec![sample_row("shop/cart", "ap", vec![sample_cluster(name, 1.0)]).into()])];
     let failure = |during| {
         let mut monitor = DrillMonitor::new(&region, &served_by("eu"));
         monitor.update(Duration::from_secs(1), &served_by(during), vec![]);
@@ -153,4 +157,42 @@ fn service_that_returns_has_not_moved() {
     let mut monitor = sample_monitor();
     monitor.update(Duration::from_secs(2), &responses(1.0, 0.0), vec![]);
     assert_eq!(monitor.progress().map(|progress| progress.moved).sum::<usize>(), 0);
+}
+
+/// Returns the report on 10 s of a drill of eu, in which us has one row.
+fn report_on(before: WholeFailoverRow, during: WholeFailoverRow) -> Report {
+    let mut monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &[("us".into(), vec![before])]);
+    monitor.update(Duration::from_secs(10), &[("us".into(), vec![during])], vec![]);
+    monitor.into_report("us", Duration::from_secs(10), DrillEnd::Completed)
+}
+
+#[test]
+fn the_answers_of_the_callers_own_proxy_are_in_the_rates() {
+    let served_by = |cluster| WholeFailoverRow::from(sample_row("shop/cart", "us", vec![sample_cluster(cluster, 1.0)]));
+    let mut during = served_by("us");
+    during.own_answers_per_second = 10.0;
+    during.own_errors_per_second = 5.0;
+    let report = report_on(served_by("eu"), during);
+    assert_eq!([report.importers[0].requests, report.importers[0].failed], [200.0, 50.0]);
+    assert_eq!(report.describe_error_increases().unwrap(), "shop/cart from us: 25.0 %, 0.0 % before");
+}
+
+#[test]
+fn requests_that_never_leave_their_own_proxy_prove_nothing_about_clusters() {
+    let aborted = |server| {
+        let mut whole = WholeFailoverRow::from(idle_row("shop/cart", "us", server));
+        whole.own_answers_per_second = 10.0;
+        whole
+    };
+    for server in ["eu", "us"] {
+        assert_eq!(report_on(aborted("eu"), aborted(server)).importers[0].services[0].proof, Proof::NoTraffic);
+    }
+}
+
+#[test]
+fn the_unused_services_of_the_system_are_not_waited_for_or_reported() {
+    let rows = [("eu".into(), vec![idle_row("kube-system/kube-dns", "eu", "eu").into()])];
+    let monitor = DrillMonitor::new(&["eu".parse().unwrap()].into(), &rows);
+    assert!(monitor.has_moved());
+    assert!(monitor.into_report("us", Duration::from_secs(1), DrillEnd::Completed).importers[0].services.is_empty());
 }
