@@ -14,6 +14,7 @@ pub mod client_events;
 mod compilation;
 pub mod compiler;
 mod dispatch;
+mod federation_facts;
 mod finding_log;
 mod first_seen;
 pub mod gauges;
@@ -139,6 +140,7 @@ pub struct Reconciler {
     inherited: inheritance::InheritedPolicies,
     ingresses: ingresses::Ingresses,
     public_dns: public_dns::PublicDns,
+    unknown_groups: federation_facts::UnknownGroups,
     rollouts: Rollouts,
     rollout_answers: watch::Sender<Option<Answers>>,
     /// True if there may be other replicas.
@@ -205,6 +207,7 @@ impl Reconciler {
             inherited: Default::default(),
             ingresses: Default::default(),
             public_dns: Default::default(),
+            unknown_groups: Default::default(),
             rollout_answers: watch::Sender::new(None),
             configured: settings.core.clone(),
             resolved_addresses: ResolvedAddresses::default(),

@@ -187,12 +187,6 @@ fn destination(context: &Context, signed: VerifiedHeader) -> Result<Destination,
     if header.resume.is_some() && !context.snapshots.current().allows_destination(&service, &cluster) {
         return Err(forbidden(format!("the constraints of the policy for {service} rule out {cluster}")));
     }
-    // Otherwise the streams of an ejected cluster would wait for a repair as in an outage.
-    if header.resume.is_some() && context.tunnels.is_rejected_by(&cluster) {
-        return Err(forbidden(format!(
-            "{cluster} rejects the certificate of this cluster's gateway; is this cluster ejected?"
-        )));
-    }
     header.source_identity = signed.source.to_string();
     header.source_cluster = context.cluster.to_string();
     Ok(Destination { cluster, service, header })

@@ -169,16 +169,6 @@ impl Tunnels {
         });
     }
 
-    /// Records that a gateway of a cluster has rejected the certificate of this gateway.
-    pub(crate) fn note_rejection(&self, cluster: &ClusterName, now: Instant) {
-        self.with(cluster, |peer| peer.note_rejection(now));
-    }
-
-    /// Returns true if a cluster keeps rejecting this gateway. That is all that an ejected cluster learns of its ejection.
-    pub(crate) fn is_rejected_by(&self, cluster: &ClusterName) -> bool {
-        self.with(cluster, |peer| peer.rejects_this_gateway()).unwrap_or(false)
-    }
-
     /// Records that all tunnels of the process at the other end of `tunnel` drain. Their own announcements follow, but
     /// meanwhile streams would move to them.
     pub fn mark_process_draining(&self, tunnel: &Tunnel, now: Instant) {

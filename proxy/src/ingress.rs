@@ -11,6 +11,7 @@ mod session;
 mod settings;
 mod state;
 pub(crate) mod unknown_endpoints;
+pub(crate) mod unknown_groups;
 
 use std::{net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 

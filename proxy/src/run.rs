@@ -148,6 +148,7 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
     if let Some(queries) = dns_queries {
         tokio::spawn(ingress::name_server::run(Arc::clone(&shared), reporter.connected(), queries, name_health));
         tokio::spawn(ingress::unknown_endpoints::run(Arc::clone(&shared)));
+        tokio::spawn(ingress::unknown_groups::run(Arc::clone(&shared)));
     }
     tokio::spawn(ingress::report::run(Arc::clone(&shared), reporter.clone(), certificates.clone(), reported_names));
     tokio::spawn(control_client::report(Arc::clone(&shared), metrics.clone(), reporter, drain.clone()));

@@ -56,7 +56,10 @@ use std::{
 use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     family::Families,
-    model::{ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload},
+    model::{
+        ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload,
+        internal::FederationFacts,
+    },
     name::{EndpointId, HostScope, ServiceName},
     persistent_map::PersistentMap,
     public_dns::{Steering, SteeringMember},
@@ -265,6 +268,11 @@ impl Snapshot {
 
     /// Returns the hosts for which a drain of the local cluster counts.
     pub(crate) fn withdrawal(&self) -> Withdrawal {
+        self.others.get(Drained::KEY).and_then(|body| serde_json::from_slice(&body.json()).ok()).unwrap_or_default()
+    }
+
+    /// Returns what control has learned from the federation. A control plane before 0.6.0 tells nothing.
+    pub(crate) fn federation_facts(&self) -> FederationFacts {
         self.others.get(Drained::KEY).and_then(|body| serde_json::from_slice(&body.json()).ok()).unwrap_or_default()
     }
 

@@ -34,7 +34,11 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use isthmus_http::Transport;
-use isthmus_mesh::{interception::InterceptionMode, model::CapturedPorts, name::ClusterName};
+use isthmus_mesh::{
+    interception::InterceptionMode,
+    model::{CapturedPorts, internal::RemoteGroup},
+    name::ClusterName,
+};
 use isthmus_runtime::{
     admin::Certificates,
     drain::Drain,
@@ -120,6 +124,8 @@ pub(crate) struct Shared {
     pub(crate) visitors: visitors::Visitors,
     /// The unknown local endpoints that accept no connection. Only an ingress looks for them.
     pub(crate) dead_endpoints: ArcSwap<BTreeSet<SocketAddr>>,
+    /// The same for the groups of endpoints in other clusters.
+    pub(crate) dead_groups: ArcSwap<BTreeSet<RemoteGroup>>,
     pub(crate) jwt_keys: KeyStore,
     /// All workloads of a process have the same paths.
     pub(crate) path_updates: Arc<PathUpdates>,
@@ -193,6 +199,7 @@ impl Shared {
             servers: Servers::default(),
             visitors: visitors::Visitors::default(),
             dead_endpoints: ArcSwap::default(),
+            dead_groups: ArcSwap::default(),
             outputs,
             jwt_keys: KeyStore::default(),
             path_updates,

@@ -89,7 +89,7 @@ impl Reconciler {
         }
     }
 
-    fn has_gateway_under(&self, prefix: &str) -> bool {
+    pub(super) fn has_gateway_under(&self, prefix: &str) -> bool {
         self.compiled.resources.with_prefix(prefix).any(|(key, _)| &**key != Settings::KEY)
     }
 

@@ -12,7 +12,7 @@ use isthmus_mesh::{
     changed_keys::is_same,
     model::{
         Drained, Endpoints, Resource,
-        internal::{InboundPools, InboundPoolsMember},
+        internal::{FederationFacts, InboundPools, InboundPoolsMember},
     },
     public_dns::{Steering, SteeringMember},
     request::ingress::Withdrawal,
@@ -123,12 +123,14 @@ impl SnapshotCache {
         Ok(count)
     }
 
-    /// Replaces the resource that tells ingresses of drains and of their public zone. Returns the number of resources that changed.
+    /// Replaces the resource that tells proxies of drains, of the public zone and of the federation. Returns the number of
+    /// resources that changed.
     pub(super) fn set_drained(
         &mut self,
         drained: Drained,
         withdrawal: &Withdrawal,
         public_dns: Option<Steering>,
+        facts: &FederationFacts,
     ) -> Result<u64, serde_json::Error> {
         #[derive(Serialize)]
         struct Body<'a> {
@@ -138,14 +140,16 @@ impl SnapshotCache {
             withdrawal: &'a Withdrawal,
             #[serde(flatten)]
             steering: &'a SteeringMember,
+            #[serde(flatten)]
+            facts: &'a FederationFacts,
         }
-        let is_needed = drained != Drained::default() || public_dns.is_some();
+        let is_needed = drained != Drained::default() || public_dns.is_some() || *facts != FederationFacts::default();
         let resource = is_needed.then(|| Arc::new(Resource::Drained(drained)));
         let mut steering = SteeringMember::default();
         steering.public_dns = public_dns;
         let steering = &steering;
         let encode = |resource: &Arc<Resource>| {
-            self.encode(&Drained::KEY.into(), resource, &Body { resource, withdrawal, steering })
+            self.encode(&Drained::KEY.into(), resource, &Body { resource, withdrawal, steering, facts })
         };
         let next = resource.as_ref().map(encode).transpose()?;
         if next.as_ref().map(|next| next.version) == self.snapshot.get(Drained::KEY).map(|known| known.version) {

@@ -77,10 +77,12 @@ impl Reconciler {
         };
         let (drained, withdrawal) = self.drain_of_ingresses();
         let public_dns = self.steering_of_ingresses();
+        let facts = self.federation_facts();
         let cache = &mut self.snapshot_cache;
         cache.set_inbound_pools(self.compiler.inbound_pools());
-        let changed =
-            cache.update(&resources).and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal, public_dns)?));
+        let changed = cache
+            .update(&resources)
+            .and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal, public_dns, &facts)?));
         changed.unwrap_or_else(|error| {
             tracing::error!(%error, "a resource cannot be encoded; the previous configuration stays active");
             0

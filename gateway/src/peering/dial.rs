@@ -192,9 +192,6 @@ impl Dialler<'_> {
     fn on_failure(&mut self, error: &DialError) {
         self.count("failed");
         self.set_failure(Some(error.failure(&self.target.way)));
-        if error.is_certificate_rejected() {
-            self.context.tunnels.note_rejection(&self.target.cluster, Instant::now());
-        }
         let reason = error.to_string();
         if error.is_refusal() && self.is_new(&reason) {
             let Target { cluster, way, .. } = self.target;

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    ops::Range,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -29,8 +28,6 @@ const TRANSIT_AFTER: Duration = Duration::from_millis(500);
 const TRANSIT_KEPT_FOR: Duration = Duration::from_secs(10);
 /// Answers that were on their way when a process ended are seen up to this time later.
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
-/// A cluster that rejects this gateway for a shorter time may only be about to learn of a new root.
-const LASTING_REJECTION: Duration = Duration::from_secs(5);
 /// How often an unused cluster is updated while nothing happens on its tunnels.
 const QUIET_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// An unused cluster gets every second heartbeat. Its member gets all of them, and it misses them only after 4 s.
@@ -73,8 +70,6 @@ pub(super) struct ClusterTunnels {
     /// Until this time the cluster needs no update, unless something happens on its tunnels.
     quiet_until: Option<Instant>,
     no_direct_since: Option<Instant>,
-    /// From the first to the last time at which the cluster has rejected this gateway, since it last had a tunnel.
-    rejections: Option<Range<Instant>>,
 }
 
 impl ClusterTunnels {
@@ -99,7 +94,6 @@ impl ClusterTunnels {
             heartbeat_sent_at: None,
             quiet_until: None,
             no_direct_since: None,
-            rejections: None,
         }
     }
 
@@ -124,7 +118,6 @@ impl ClusterTunnels {
         // A gateway that comes back under its name has restarted.
         let peer = &tunnel.peer;
         self.mark_hung_up(|other| other.peer.name == peer.name && other.peer.process != peer.process, now);
-        self.rejections = None;
         let tunnel = Arc::new(tunnel);
         let position = self.tunnels.partition_point(|other| other.tunnel.info.dialled >= tunnel.info.dialled);
         self.tunnels.insert(position, Monitor::new(Arc::clone(&tunnel), now));
@@ -141,16 +134,6 @@ impl ClusterTunnels {
         if tunnel.info.transport == Transport::Tcp && tunnel.connection.is_closed_by_peer() {
             self.mark_hung_up(|other| other.peer.process == tunnel.peer.process, now);
         }
-    }
-
-    pub(super) fn note_rejection(&mut self, now: Instant) {
-        if self.tunnels.is_empty() {
-            self.rejections.get_or_insert(now..now).end = now;
-        }
-    }
-
-    pub(super) fn rejects_this_gateway(&self) -> bool {
-        self.rejections.as_ref().is_some_and(|times| times.end >= times.start + LASTING_REJECTION)
     }
 
     fn mark_hung_up(&mut self, has_ended: impl Fn(&Tunnel) -> bool, now: Instant) {

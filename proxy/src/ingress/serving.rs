@@ -146,7 +146,7 @@ fn obstacle(state: Option<&State>, check: &Check) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use isthmus_mesh::model::{Endpoint, EndpointState, Endpoints, Resource, ingress::Server};
+    use isthmus_mesh::model::{Endpoint, EndpointState, Endpoints, Resource, ingress::Server, internal::RemoteGroup};
 
     use super::*;
     use crate::{
@@ -158,8 +158,8 @@ mod tests {
         tls::servers::Table,
     };
 
-    /// Returns the statuses of an ingress that calls `shop/cart` in west: without a service, and with that one.
-    fn statuses(health_of_west: &str, drained: Value) -> [u16; 2] {
+    /// Returns an ingress without a Gateway that calls `shop/cart` in the zone `a` of west.
+    fn importer(health_of_west: &str, drained: Value) -> State {
         let group = json!({"zone": "a", "labels": {}, "identities": [], "usable": 1, "total": 1, "weight": 1});
         let tier = json!({"name": "nearest", "share": 1.0, "members": [{"cluster": "west", "weight": 1.0}]});
         let resources = [
@@ -177,15 +177,21 @@ mod tests {
         let resources = resources.into_iter().map(|resource| serde_json::from_value(resource).unwrap());
         let resources = resources.chain([Resource::Drained(serde_json::from_value(drained).unwrap())]);
         let snapshot = Builder::new(common(), 1).apply(resources.map(upsert).collect(), &[], true);
-        let state = State {
+        State {
             snapshot: snapshot.into(),
             table: Arc::default(),
             unbound: [].into(),
             has_gateway: true,
             dead_endpoints: Arc::default(),
+            dead_groups: Arc::default(),
             namespace: String::new(),
             labels: Arc::default(),
-        };
+        }
+    }
+
+    /// Returns the statuses of that ingress: without a service, and with `shop/cart`.
+    fn statuses(health_of_west: &str, drained: Value) -> [u16; 2] {
+        let state = importer(health_of_west, drained);
         assert_eq!(answer(Some(&state), &Check::default()).0, 503, "it has no Gateway");
         let server = Server { port: 80, hosts: vec!["www.test".into()], ..Server::default() };
         let state = State { table: Arc::new(Table::of_server(server)), ..state };
@@ -223,6 +229,16 @@ mod tests {
         assert_eq!(answer(None, &Check::default()).0, StatusCode::SERVICE_UNAVAILABLE);
     }
 
+    #[test]
+    fn a_dead_group_of_another_cluster_is_no_destination() {
+        let cart: ServiceName = "shop/cart".parse().unwrap();
+        for (cluster, zone, reaches) in [("west", "a", false), ("west", "b", true), ("north", "a", true)] {
+            let dead = RemoteGroup::new(cart.clone(), cluster.parse().unwrap(), zone.into(), [].into());
+            let state = State { dead_groups: Arc::new([dead].into()), ..importer("alive", json!({})) };
+            assert_eq!(state.reaches(&cart, HostScope::ClusterSet), reaches, "{zone} of {cluster} is dead");
+        }
+    }
+
     /// Returns whether an ingress reaches `shop/cart` after it has probed the only endpoint, which is local.
     async fn reaches_after_probe(address: std::net::SocketAddr, state: EndpointState) -> bool {
         let cart: ServiceName = "shop/cart".parse().unwrap();
@@ -249,6 +265,7 @@ mod tests {
             unbound: [].into(),
             has_gateway: true,
             dead_endpoints: Arc::default(),
+            dead_groups: Arc::default(),
             namespace: String::new(),
             labels: Arc::default(),
         };

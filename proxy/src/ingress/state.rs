@@ -8,8 +8,8 @@ use std::{
 };
 
 use isthmus_mesh::{
-    model::{ClusterHealth, EndpointState, WeightedDestination},
-    name::{HostScope, ServiceName},
+    model::{ClusterHealth, EndpointState, Group, WeightedDestination, internal::RemoteGroup},
+    name::{ClusterName, HostScope, ServiceName},
     public_host::Certificate,
     request::{
         ingress::{Address, Listener, serving::IngressState},
@@ -36,6 +36,8 @@ pub(super) struct State {
     pub(super) has_gateway: bool,
     /// The unknown local endpoints that accept no connection.
     pub(super) dead_endpoints: Arc<BTreeSet<SocketAddr>>,
+    /// The groups of unknown endpoints in other clusters that accept no connection.
+    pub(super) dead_groups: Arc<BTreeSet<RemoteGroup>>,
     pub(super) namespace: String,
     pub(super) labels: Arc<BTreeMap<String, String>>,
 }
@@ -48,6 +50,7 @@ impl State {
             unbound: shared.servers.unbound.lock().clone(),
             has_gateway: shared.path_updates.is_any_heard_within(GATEWAY_SILENCE, |_| true),
             dead_endpoints: shared.dead_endpoints.load_full(),
+            dead_groups: shared.dead_groups.load_full(),
             namespace: shared.config.namespace.clone(),
             labels: shared.labels.current(),
         }
@@ -60,6 +63,7 @@ impl State {
             && self.unbound == other.unbound
             && self.has_gateway == other.has_gateway
             && Arc::ptr_eq(&self.dead_endpoints, &other.dead_endpoints)
+            && Arc::ptr_eq(&self.dead_groups, &other.dead_groups)
     }
 
     /// Returns true if the ingress can reach some endpoint of a service.
@@ -74,10 +78,11 @@ impl State {
     fn has_destination(&self, service: &ServiceState, list: &PriorityList) -> bool {
         let Some(first) = list.choose(0) else { return false };
         let is_reachable = |priority: &Priority| {
-            let needs_gateway = matches!(priority.scope, Scope::Remote(_));
-            (self.has_gateway || !needs_gateway)
-                && !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown)
-                && !self.has_only_dead_endpoints(service, priority)
+            let has_endpoint = match &priority.scope {
+                Scope::Remote(cluster) => self.has_gateway && !self.has_only_dead_groups(service, cluster, priority),
+                Scope::Zone | Scope::Region | Scope::Cluster => !self.has_only_dead_endpoints(service, priority),
+            };
+            has_endpoint && !matches!(priority.health, ClusterHealth::Down | ClusterHealth::PathDown)
         };
         std::iter::once(first)
             .chain(list.fallbacks(first))
@@ -85,7 +90,30 @@ impl State {
             .any(is_reachable)
     }
 
-    /// Returns false for a remote cluster, whose endpoints the ingress does not know one by one.
+    fn has_only_dead_groups(&self, service: &ServiceState, cluster: &ClusterName, priority: &Priority) -> bool {
+        if self.dead_groups.is_empty() {
+            return false;
+        }
+        let selector = priority.selector.as_deref().cloned().unwrap_or_default();
+        let is_selected = |group: &&Group| {
+            (selector.zone.is_empty() || selector.zone == group.zone)
+                && selector.labels.iter().all(|(name, value)| group.labels.get(name) == Some(value))
+        };
+        let is_dead = |group: &Group| {
+            let name = service.service.name.clone();
+            self.dead_groups.contains(&RemoteGroup::new(
+                name,
+                cluster.clone(),
+                group.zone.clone(),
+                group.labels.clone(),
+            ))
+        };
+        let groups = service.endpoints.remote.get(cluster).into_iter().flatten();
+        let mut usable = groups.filter(is_selected).filter(|group| group.usable > 0).peekable();
+        // The endpoints of a part belong to another Service, and are in no group of this one.
+        selector.part.is_none() && usable.peek().is_some() && usable.all(is_dead)
+    }
+
     fn has_only_dead_endpoints(&self, service: &ServiceState, priority: &Priority) -> bool {
         let mut endpoints = priority.endpoints.iter().filter_map(|index| service.endpoints.local.get(*index));
         // A sidecar that has registered again counts before the next probe.

@@ -3,11 +3,7 @@
 use std::io;
 
 use isthmus_runtime::tls;
-use quinn::{
-    ConnectionError::{self, ApplicationClosed, ConnectionClosed, TimedOut, TransportError},
-    TransportErrorCode,
-};
-use rustls::AlertDescription;
+use quinn::ConnectionError::{self, ApplicationClosed, ConnectionClosed, TimedOut, TransportError};
 use tokio::time::error::Elapsed;
 
 use super::target::Way;
@@ -50,12 +46,6 @@ impl DialError {
         }
     }
 
-    /// Returns true if the peer does not accept this gateway's certificate. Over TCP the alert is lost inside HTTP/2.
-    pub(super) fn is_certificate_rejected(&self) -> bool {
-        let alert = TransportErrorCode::crypto(AlertDescription::CertificateUnknown.into());
-        matches!(self, Self::Quic(ConnectionClosed(close)) if close.error_code == alert)
-    }
-
     /// Returns the same reason for reports about the path, with the address of the gateway.
     pub(super) fn failure(&self, gateway: &Way) -> DialFailure {
         let text = |reason: &[u8]| tls::explain_text(&String::from_utf8_lossy(reason)).to_owned();
@@ -89,7 +79,7 @@ impl DialError {
 
 #[cfg(test)]
 mod tests {
-    use quinn::ConnectionClose;
+    use quinn::{ConnectionClose, TransportErrorCode};
     use quinn_proto::TransportError;
 
     use super::*;
@@ -105,7 +95,6 @@ mod tests {
         let local_error = TransportError { code, frame: None, reason: SHOWN.into() };
         assert_eq!(DialError::Quic(local_error.into()).failure(&Way::Quic(AT.into())), DialFailure::refusal(OWN));
         let peer_error = ConnectionClose { error_code: code, frame_type: None, reason: SHOWN.into() };
-        assert!(DialError::Quic(ConnectionClosed(peer_error.clone())).is_certificate_rejected());
         let expected = format!("{AT} refused this cluster's gateway: {OWN}");
         assert_eq!(
             DialError::Quic(ConnectionClosed(peer_error)).failure(&Way::Quic(AT.into())),

@@ -1,4 +1,4 @@
-//! Heartbeats, probes and rejections of one remote cluster.
+//! Heartbeats and probes of one remote cluster.
 
 use isthmus_ca::Ca;
 use isthmus_http::ReadAhead;
@@ -71,22 +71,6 @@ async fn only_the_standby_tunnel_that_an_unused_cluster_has_dialled_and_probes_i
     let mut used = unused;
     used.demand.observe(1, now);
     assert!(!used.is_left_to_peer(&standby, later), "the cluster has streams");
-}
-
-#[tokio::test]
-async fn a_rejection_counts_once_it_has_lasted_and_only_while_there_is_no_tunnel() {
-    let now = Instant::now();
-    let mut peer = ClusterTunnels::new(now);
-    let mut rejects_at = |seconds| {
-        peer.note_rejection(now + Duration::from_secs(seconds));
-        peer.rejects_this_gateway()
-    };
-    assert_eq!([0, 4, 5].map(&mut rejects_at), [false, false, true]);
-    peer.add(tunnel(Transport::Tcp, true, now).await, std::iter::empty(), now);
-    for seconds in [10, 20] {
-        peer.note_rejection(now + Duration::from_secs(seconds));
-    }
-    assert!(!peer.rejects_this_gateway());
 }
 
 #[test]

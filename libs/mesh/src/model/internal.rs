@@ -1,10 +1,50 @@
 //! Parts of the model that only the crates of Isthmus share. They are not offered to other programs, and may change.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
 use super::traffic_policy::ConnectionPool;
+use crate::name::{ClusterName, ServiceName};
+
+/// What control has learned from the federation, as members in the JSON of the [`Drained`](super::Drained) resource.
+/// Proxies before 0.6.0 ignore them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct FederationFacts {
+    /// True if the mesh has gone on without the local cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_ejected: bool,
+    /// The imported groups whose usable endpoints are all unknown. It is empty in a cluster without a Gateway.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unknown_groups: BTreeSet<RemoteGroup>,
+}
+
+/// Names a [`Group`](super::Group) of endpoints in another cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemoteGroup {
+    /// The service of the endpoints.
+    pub service: ServiceName,
+    /// Their cluster.
+    pub cluster: ClusterName,
+    /// Their zone.
+    pub zone: String,
+    /// Their common labels.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl RemoteGroup {
+    /// Names the group with this zone and these labels.
+    #[must_use]
+    pub fn new(service: ServiceName, cluster: ClusterName, zone: String, labels: BTreeMap<String, String>) -> Self {
+        Self { service, cluster, zone, labels }
+    }
+}
 
 /// The member `inboundPools` in the JSON of a [`Sidecars`](super::Sidecars) resource. Proxies before 0.6.0 ignore it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -27,6 +27,7 @@ use self::{
 use crate::{
     clock::now,
     log_limit::LogLimit,
+    snapshot::Snapshot,
     upstream::{
         connect::TunnelledStream,
         movable::{Driver, Role, stream_key},
@@ -44,8 +45,9 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 /// The pause after a refusal, while the old leg still stands.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(3);
-/// How often a stream without a leg asks a gateway that has no path. The gateway may know that there will be none.
-const ASK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a stream without a leg waits before it heeds an ejection of the local cluster, and how often it looks for one. The
+/// word of a single other cluster is enough for that, so a lie must not break the streams of a gateway that only restarts.
+const EJECTION_WAIT: Duration = Duration::from_secs(5);
 /// The time in which the path updates catch up with a leg that has just been answered.
 const PAUSE_AFTER_MOVE: Duration = Duration::from_millis(250);
 /// A stream that loses more legs within [`LOSS_WINDOW`] is reset. A gateway that evicts a stalled stream would otherwise get
@@ -212,13 +214,18 @@ impl Mover {
             silent_since = (reason != Reason::Drain).then(|| silent_since.unwrap_or_else(Instant::now));
             // A leg that is only silent may recover, and its gateway decides how long it waits.
             let deadline = silent_since.filter(|_| reason == Reason::Loss).map(|since| since + patience);
+            let waited = silent_since.map_or(Duration::ZERO, |since| since.elapsed());
+            if ends_by_ejection(&self.worker.shared.snapshot.load(), reason, waited) {
+                return Err(LegError::Ejected);
+            }
             let Some(gateway) = self.gateway(reason, failed) else {
                 let has_news = || self.reason(driver) != Some(reason) || self.gateway(reason, None).is_some();
                 let news = self.worker.shared.path_updates.wait_until(has_news);
                 match deadline {
                     Some(deadline) => {
-                        if timeout_at(deadline.min(Instant::now() + ASK_INTERVAL), news).await.is_err() {
-                            self.ask_without_path(driver, deadline).await?;
+                        let waiting = timeout_at(deadline.min(Instant::now() + EJECTION_WAIT), news).await;
+                        if waiting.is_err() && Instant::now() >= deadline {
+                            return Err(LegError::NoPath);
                         }
                     }
                     None => tokio::select! {
@@ -243,28 +250,6 @@ impl Mover {
             }
         }
         Ok(())
-    }
-
-    /// Returns the reason why it is of no use to wait for a path any longer, if there is one.
-    async fn ask_without_path(&mut self, driver: &Driver, deadline: Instant) -> Result<(), LegError> {
-        if Instant::now() >= deadline {
-            return Err(LegError::NoPath);
-        }
-        let Some(gateway) = self.live_gateway() else { return Ok(()) };
-        match self.attempt(driver, gateway, Reason::Loss).await {
-            Ok(()) => self.record_loss(),
-            Err(error) if error.is_refusal() => Err(error),
-            Err(_) => Ok(()),
-        }
-    }
-
-    /// Returns any local gateway that sends its path updates.
-    fn live_gateway(&self) -> Option<SocketAddr> {
-        let shared = &self.worker.shared;
-        let snapshot = shared.snapshot.load();
-        let gateways = snapshot.mesh.as_ref()?.gateways.iter().copied();
-        let live: Vec<_> = gateways.filter(|gateway| shared.path_updates.is_any_alive(|own| own == *gateway)).collect();
-        fastrand::choice(live)
     }
 
     /// Returns a local gateway whose path works, and if possible not the gateway that has just failed.
@@ -335,7 +320,15 @@ impl Mover {
     }
 }
 
+/// Returns true if a stream stops waiting for a repair, because no cluster will accept the local one again.
+fn ends_by_ejection(snapshot: &Snapshot, reason: Reason, waited: Duration) -> bool {
+    reason == Reason::Loss && waited >= EJECTION_WAIT && snapshot.federation_facts().is_ejected
+}
+
 /// Waits for some time, or until the leg is lost.
 async fn pause(driver: &Driver, time: Duration) {
     let _ = timeout(time, driver.leg_lost()).await;
 }
+
+#[cfg(test)]
+mod tests;

@@ -38,6 +38,8 @@ pub(super) enum LegError {
     Failed(#[from] io::Error),
     #[error("no local gateway has a usable path to the cluster")]
     NoPath,
+    #[error("the local cluster is ejected from the mesh")]
+    Ejected,
     #[error("it loses one leg after the other")]
     TooManyLosses,
 }
