@@ -3,9 +3,13 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_config::compile::finding::NO_ADDRESS;
+use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_mesh::statement::annex::Annex;
 
-use super::{Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, unix_ms};
+use super::{
+    Reconciler, STARTUP_GRACE, STARTUP_TIMEOUT, finding_log, lost_state::degraded, snapshot_cache::MAX_RESOURCES,
+    unix_ms,
+};
 use crate::{
     failover::Failover,
     objects::{Diagnostic, diagnostics_of, files_with_other_diagnostics},
@@ -161,6 +165,17 @@ impl Reconciler {
             new.retain(|one| !lacks_address(one) || !std::mem::replace(&mut is_lack_logged, true));
         }
         finding_log::log(new.into_iter());
+    }
+
+    /// Names the namespace of which proxies lack the most resources.
+    pub(super) fn resource_limit_problem(&self) -> Option<ReportedProblem> {
+        let (namespace, count) = self.snapshot_cache.left_out().iter().max_by_key(|(_, count)| **count)?;
+        let cluster = &self.settings.cluster;
+        let text = format!(
+            "{cluster} has more than {MAX_RESOURCES} resources for its proxies, so they lack {count} of {namespace}, and calls \
+             to some of its services fail"
+        );
+        Some(degraded(cluster, text, format!("remove Services, ServiceEntries, workloads or routes of {namespace}")))
     }
 
     /// Publishes the current snapshot to the feed.

@@ -232,6 +232,7 @@ impl Reconciler {
         problems.extend(lost.into_iter().flatten());
         problems.extend(self.lost_policies_problem());
         problems.extend(self.inheritance_problem());
+        problems.extend(self.resource_limit_problem());
         problems.extend(self.dns_problem.clone());
         problems
     }

@@ -2,6 +2,7 @@
 //! if its content changes, so a compilation without changes sends nothing to the proxies.
 
 mod bucket;
+mod limit;
 mod snapshot;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -20,6 +21,8 @@ use isthmus_mesh::{
 use isthmus_wire::buckets;
 use serde::Serialize;
 
+use self::limit::Limit;
+pub(super) use self::limit::MAX_RESOURCES;
 pub use self::{
     bucket::{Audience, Bucket, Difference},
     snapshot::Snapshot,
@@ -50,6 +53,7 @@ pub struct SnapshotCache {
     inbound_pools: Option<Arc<BTreeMap<String, InboundPools>>>,
     /// True if they have changed since the last update.
     has_new_pools: bool,
+    limit: Limit,
 }
 
 /// The resources of a snapshot, by where they come from. No key is in two of the maps.
@@ -81,6 +85,11 @@ impl SnapshotCache {
         self.snapshot.partial = partial;
     }
 
+    /// Returns the namespaces with resources that exceed the limit of a proxy, and how many these are.
+    pub(super) fn left_out(&self) -> &BTreeMap<String, usize> {
+        &self.limit.left_out
+    }
+
     /// Sets the inbound pools for the next update.
     pub(super) fn set_inbound_pools(&mut self, pools: Option<&Arc<BTreeMap<String, InboundPools>>>) {
         self.has_new_pools |= self.inbound_pools.as_ref() != pools;
@@ -92,6 +101,8 @@ impl SnapshotCache {
     /// # Errors
     /// Returns an error if a resource cannot be encoded; nothing changes then.
     pub fn update(&mut self, inputs: &SnapshotInputs) -> Result<u64, serde_json::Error> {
+        let mut inputs = inputs.clone();
+        self.limit.apply(&mut inputs.compiled, &mut inputs.decisions);
         let known = self.inputs.clone();
         let changes =
             inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.changes_since(old, is_same));
@@ -119,7 +130,7 @@ impl SnapshotCache {
         self.snapshot.version += u64::from(count > 0);
         removals.into_iter().for_each(|key| self.snapshot.remove(key));
         upserts.into_values().for_each(|(resource, for_gateways)| self.snapshot.insert(resource, for_gateways));
-        self.inputs = inputs.clone();
+        self.inputs = inputs;
         Ok(count)
     }
 
