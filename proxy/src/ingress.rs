@@ -24,6 +24,7 @@ use isthmus_mesh::{
     },
     request::ingress::{
         Address, ForwardedClient, Protocol,
+        internal::gateway_of,
         proxy_protocol::{self, Header},
     },
 };
@@ -53,6 +54,8 @@ struct Accepted {
     session: Option<Rc<Session>>,
     /// The server's port and its routes. `None` means that it reads HTTP.
     streams: Option<(u16, Arc<[StreamRoute]>)>,
+    /// The Gateway of these routes. Requests find their Gateway one by one.
+    gateway: Option<Arc<str>>,
 }
 
 /// Serves a connection until it ends, or until its slot is needed for another one.
@@ -73,7 +76,7 @@ async fn serve_client(
     let (source, destination) = client.peer_addr().ok().zip(client.local_addr().ok()).ok_or(RefusalReason::HalfOpen)?;
     // On the heap, because the task of a connection keeps its largest size.
     let accepting = Box::pin(tokio::time::timeout(HANDSHAKE_TIMEOUT, accept(worker, address, client)));
-    let Accepted { mut stream, peer, server_name, session, streams } =
+    let Accepted { mut stream, peer, server_name, session, streams, gateway } =
         accepting.await.or(Err(RefusalReason::HalfOpen))??;
     let mut downstream = Downstream::new(&worker.shared.outputs.workload, &stream, &server_name);
     let proxied_address = (peer != source).then_some(peer);
@@ -88,7 +91,7 @@ async fn serve_client(
         Rc::new(Client { identity, proof, address: Some(source), proxied_address, server_name, ..Client::default() });
     let original_client = ForwardedClient::Named(peer.ip());
     let scheme = if session.is_some() { "https" } else { "http" };
-    let arrival = Arrival { client, original_client, destination, is_tcp_port: streams.is_some(), scheme };
+    let arrival = Arrival { client, original_client, destination, is_tcp_port: streams.is_some(), scheme, gateway };
     let Some((port, routes)) = streams else {
         return Connection::new(worker, address, peer.ip(), arrival, downstream, session, slot).serve(stream).await;
     };
@@ -142,12 +145,16 @@ async fn accept(worker: &Worker, address: Address, client: TcpStream) -> Result<
         Protocol::Tls => detect::server_name(&mut client).await.unwrap_or_default(),
         Protocol::Http | Protocol::Tcp => String::new(),
     };
-    let mut accepted = Accepted { stream: Box::new(client), peer, server_name, session: None, streams: None };
+    let mut accepted =
+        Accepted { stream: Box::new(client), peer, server_name, session: None, streams: None, gateway: None };
     if port.listener.protocol == Protocol::Http {
         return Ok(accepted);
     }
     let (index, server) = port.listener.server(&accepted.server_name).ok_or(RefusalReason::NoServer)?;
     accepted.streams = server.streams_for(&accepted.server_name).map(|routes| (server.port, routes));
+    if accepted.streams.is_some() {
+        accepted.gateway = gateway_of(&port.listener, &accepted.server_name, "");
+    }
     if matches!(server.tls, ServerTls::None | ServerTls::Passthrough) {
         return Ok(accepted);
     }

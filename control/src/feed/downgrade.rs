@@ -99,6 +99,14 @@ impl Downgrade {
                     serde_json::to_vec(&Resource::Security(marked.into()))
                 })
             }
+            // The client would refuse a target with labels that a proxy must lack. It is an older ingress in any case.
+            Resource::Security(mesh) if mesh.namespace.is_none() => self.forms.of(source, None, || {
+                let mut older = mesh.clone();
+                let of_authorization = older.authorization.iter_mut().flat_map(|one| &mut one.targets);
+                of_authorization.for_each(|target| target.without_labels.clear());
+                older.jwt.iter_mut().flat_map(|one| &mut one.targets).for_each(|target| target.without_labels.clear());
+                serde_json::to_vec(&Resource::Security(older))
+            }),
             _ => Arc::clone(source),
         })
     }

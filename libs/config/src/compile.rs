@@ -54,6 +54,7 @@ pub mod finding_list;
 mod gateway_api;
 mod gateway_scope;
 pub mod ingress;
+mod ingress_owners;
 mod inputs;
 mod istio_resources;
 mod misplaced;

@@ -93,6 +93,7 @@ impl Caller {
             destination,
             is_tcp_port,
             scheme,
+            gateway: None,
         }
     }
 

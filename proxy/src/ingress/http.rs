@@ -17,7 +17,7 @@ use isthmus_http::{Refusal, Request, Response, Service, StatusCode, Transport};
 use isthmus_mesh::{
     model::{Actions, DirectResponse, HttpRoute, Redirect, RedirectPort, filter::Direction},
     request::{
-        ingress::{Address, ForwardedClient, Misdirected, Protocol, VirtualHostRoutes},
+        ingress::{Address, ForwardedClient, Misdirected, Protocol, VirtualHostRoutes, internal::gateway_of},
         route::{RouteTable, split_authority},
     },
 };
@@ -201,7 +201,7 @@ impl Connection {
         let (host, _) = split_authority(head.headers.text_of("host"));
         let found = self.routes(&table, host);
         self.worker.shared.visitors.count(&table, self.address, host, &mut self.last_visit.borrow_mut());
-        let gateway = chain.as_ref().filter(|chain| chain.needs_gateway).and_then(|_| self.gateway(&table));
+        let gateway = self.gateway(&table, host);
         // Other filters have nothing to do before the policies, so their requests save the allocations.
         let chain = chain.filter(|chain| chain.has_authorizers || chain.has_ordered_steps);
         let filtering = chain.map(|chain| self.filtering(chain, &table, host));
@@ -217,7 +217,7 @@ impl Connection {
         info.forwarded_client = (client != self.peer.address).then_some(client);
         let mut response = if found.is_some() {
             let original_client = original_client.map_or(ForwardedClient::Unknown, ForwardedClient::Named);
-            let arrival = Arrival { original_client, scheme, ..self.arrival.clone() };
+            let arrival = Arrival { original_client, scheme, gateway: gateway.clone(), ..self.arrival.clone() };
             self.admit_and_route(arrival, routing, filtering, info, request).await
         } else {
             // The servers in force would not accept this connection, so the client gets 421 and has to connect again.
@@ -258,7 +258,7 @@ impl Connection {
             None
         });
         // A host of a server with other TLS settings is misdirected, also if a script has named it.
-        let found = has_other_host.then(|| self.current_routes(&request.head));
+        let found = has_other_host.then(|| self.routes_after_scripts(&request.head, routing.gateway));
         let tables = found.as_ref().map(|found| tables_of(hosts_in(found), routing.scheme));
         let claims = permit.as_ref().and_then(Permit::claims);
         let routing =
@@ -277,6 +277,11 @@ impl Connection {
         };
         let (server, _) = port.listener.server(&self.downstream.server_name)?;
         session.handshake.is_admitted_by(port.acceptor(server)?).then(|| port.listener.routes(Some(server), host))
+    }
+
+    /// Returns the Gateway that has the [`Self::routes`] for a host.
+    fn gateway(&self, table: &Table, host: &str) -> Option<Arc<str>> {
+        gateway_of(&table.ports.get(&self.address)?.listener, &self.downstream.server_name, host)
     }
 
     fn refuse(&self, refusal: &Refusal) -> Response {

@@ -69,5 +69,6 @@ fn arrival(worker: &Worker, host: &GuardedHost, record: &Record) -> Arrival {
         destination: SocketAddr::new(called.map_or([0, 0, 0, 0].into(), |called| called.ip()), host.port),
         is_tcp_port: matches!(port_protocol(&host.state.service, host.port), Some(Protocol::Tcp | Protocol::Tls)),
         scheme: "http",
+        gateway: None,
     }
 }

@@ -53,7 +53,7 @@ pub(crate) struct Routing<'a> {
     pub(crate) client: Option<IpAddr>,
     /// The claims of the token that an ingress has verified.
     pub(crate) claims: Option<&'a Claims>,
-    /// The Istio Gateway whose server has terminated TLS, if a filter depends on it.
+    /// At an ingress, the Gateway that has these routes.
     pub(crate) gateway: Option<&'a str>,
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct Arrival {
     pub(crate) is_tcp_port: bool,
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
+    /// At an ingress, the Gateway whose routes the call gets.
+    pub(crate) gateway: Option<Arc<str>>,
 }
 
 impl Arrival {
@@ -54,7 +56,8 @@ impl Arrival {
             let policies = shared.policies.of_host(&state, self.destination.port(), &shared.config, &shared.jwt_keys);
             return policies.ok_or(Reason::NotReady);
         }
-        let policies = worker.shared.policies.of_port(self.destination.port()).ok_or(Reason::NotReady)?;
+        let policies = worker.shared.policies.of_call(self.destination.port(), self.gateway.as_deref());
+        let policies = policies.ok_or(Reason::NotReady)?;
         match &self.client.proof {
             Proof::None if policies.mtls == MtlsMode::Strict => Err(Reason::Plaintext),
             Proof::Mesh(peer) | Proof::Istio(peer) if peer.check().is_err() => Err(Reason::Untrusted),

@@ -5,14 +5,17 @@ mod hosts;
 mod port;
 mod prepare;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwapOption;
 use isthmus_mesh::{
     json_size::json_size,
     model::{
         Resource,
-        security::{Applied, Security},
+        security::{Applied, Security, internal::IngressPolicies},
     },
 };
 use isthmus_runtime::feed::Upsert;
@@ -34,10 +37,25 @@ const MAX_INLINE_BYTES: usize = 64 << 10;
 pub(crate) struct Policies {
     labels: Labels,
     inputs: Mutex<Inputs>,
-    /// The key `None` stands for all other ports.
-    ports: ArcSwapOption<BTreeMap<Option<u16>, Arc<PortPolicies>>>,
+    prepared: ArcSwapOption<Prepared>,
     hosts: Mutex<Hosts>,
     changes: watch::Sender<()>,
+}
+
+/// The key `None` stands for all other ports.
+type Ports = BTreeMap<Option<u16>, Arc<PortPolicies>>;
+
+struct Prepared {
+    /// The policies of the whole workload.
+    own: Arc<Ports>,
+    /// At the shared ingress, what takes their place for each Gateway that has further policies, by its key.
+    by_gateway: BTreeMap<String, Arc<Ports>>,
+}
+
+impl Prepared {
+    fn ports(&self, gateway: Option<&str>) -> &Arc<Ports> {
+        gateway.and_then(|key| self.by_gateway.get(key)).unwrap_or(&self.own)
+    }
 }
 
 #[derive(Default)]
@@ -54,8 +72,21 @@ struct Selection {
 }
 
 impl Selection {
-    fn applied(&self, config: &Config) -> Applied<'_> {
-        Applied::new(self.resources.iter().map(AsRef::as_ref), &config.namespace, &self.labels)
+    fn applied<'a>(&'a self, config: &'a Config, gateway: Option<&str>) -> Applied<'a> {
+        match self.of_ingress(config) {
+            Some(policies) => policies.at(gateway),
+            None => Applied::new(self.resources.iter().map(AsRef::as_ref), &config.namespace, &self.labels),
+        }
+    }
+
+    /// Returns the keys of the Gateways that have policies of their own at this workload.
+    fn gateways(&self, config: &Config) -> BTreeSet<String> {
+        self.of_ingress(config).map(|policies| policies.gateways()).unwrap_or_default()
+    }
+
+    fn of_ingress<'a>(&'a self, config: &'a Config) -> Option<IngressPolicies<'a>> {
+        let resources = self.resources.iter().map(AsRef::as_ref);
+        config.ingress.is_some().then(|| IngressPolicies::new(resources, &config.namespace, &self.labels))
     }
 }
 
@@ -64,7 +95,7 @@ impl Policies {
         Self {
             labels,
             inputs: Mutex::default(),
-            ports: ArcSwapOption::empty(),
+            prepared: ArcSwapOption::empty(),
             hosts: Mutex::default(),
             changes: watch::Sender::default(),
         }
@@ -115,19 +146,48 @@ impl Policies {
 
     fn replace(&self, inputs: &mut Inputs, selection: Selection, config: &Config, keys: &KeyStore) {
         let previous = inputs.published.take();
-        let applied = inputs.published.insert(selection).applied(config);
-        if previous.as_ref().is_some_and(|previous| previous.applied(config) == applied) {
-            return;
+        let selection = &*inputs.published.insert(selection);
+        let known = self.prepared.load_full();
+        let gateways = selection.gateways(config);
+        let mut is_changed = known.as_ref().is_none_or(|known| known.by_gateway.keys().ne(&gateways));
+        // Policies that stay the same are kept, so a change at one Gateway reviews no open call of another.
+        let mut ports_of = |gateway: Option<&str>| {
+            let applied = selection.applied(config, gateway);
+            if let Some((known, previous)) = known.as_ref().zip(previous.as_ref())
+                && previous.applied(config, gateway) == applied
+            {
+                return Arc::clone(known.ports(gateway));
+            }
+            is_changed = true;
+            Arc::new(prepare::all_ports(&applied, config, keys))
+        };
+        let own = ports_of(None);
+        let mut by_gateway = BTreeMap::new();
+        for key in gateways {
+            let ports = ports_of(Some(key.as_str()));
+            by_gateway.insert(key, ports);
         }
-        self.ports.store(Some(Arc::new(prepare::all_ports(&applied, config, keys))));
-        self.changes.send_replace(());
+        if is_changed {
+            self.prepared.store(Some(Arc::new(Prepared { own, by_gateway })));
+            self.changes.send_replace(());
+        }
     }
 
     /// Returns the policies of a port. `None`: the feed has not been complete yet, so nothing may pass.
     pub(crate) fn of_port(&self, port: u16) -> Option<Arc<PortPolicies>> {
-        let ports = self.ports.load();
-        let ports = ports.as_ref()?;
+        self.of_call(port, None)
+    }
+
+    /// Returns the policies of a port, with those of the Gateway at an ingress. `None`: as in [`Self::of_port`].
+    pub(crate) fn of_call(&self, port: u16, gateway: Option<&str>) -> Option<Arc<PortPolicies>> {
+        let prepared = self.prepared.load();
+        let ports = prepared.as_ref()?.ports(gateway);
         ports.get(&Some(port)).or_else(|| ports.get(&None)).cloned()
+    }
+
+    /// Returns true if a Gateway has policies of its own.
+    pub(crate) fn has_gateway(&self, gateway: &str) -> bool {
+        self.prepared.load().as_ref().is_some_and(|prepared| prepared.by_gateway.contains_key(gateway))
     }
 
     /// Returns the policies for this workload's calls to a port of a ServiceEntry. `None`: as in [`Self::of_port`].

@@ -30,6 +30,7 @@ mod routed_names;
 mod routes;
 mod scripts;
 mod sessions;
+mod shared_ingress;
 mod telemetry;
 mod traffic_policies;
 mod uploads;

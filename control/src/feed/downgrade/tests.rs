@@ -1,6 +1,7 @@
 use isthmus_mesh::model::security::{
     Target, Targeted,
     authorization::{Action, AuthorizationPolicy},
+    internal,
     waypoint::{Account, BoundPorts, Waypoints},
 };
 use serde_json::{Value, json};
@@ -150,4 +151,14 @@ fn older_proxies_get_telemetry_without_the_expressions_that_they_refuse() {
         let sent = Downgrade::new(version, OldForms::default()).resource(cache.snapshot(), "telemetry/*").unwrap();
         assert_eq!(serde_json::from_slice::<Resource>(&sent.json).unwrap(), expected);
     }
+}
+
+#[test]
+fn version_2_gets_the_policies_for_an_older_ingress_in_a_form_that_it_reads() {
+    let authorization = vec![policy("a", Action::Deny, internal::older_ingress())];
+    let mut cache = SnapshotCache::default();
+    cache.replace(resources(&[Security { authorization, ..Security::default() }])).unwrap();
+    let sent = Downgrade::new(2, OldForms::default()).resource(cache.snapshot(), "security/*").unwrap();
+    let json: Value = serde_json::from_slice(&sent.json).unwrap();
+    assert_eq!(json["authorization"][0]["targets"], json!([internal::whole_ingress()]));
 }

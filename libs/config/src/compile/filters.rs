@@ -1,6 +1,7 @@
 //! Compiles RateLimits, EnvoyFilters and TrafficExtensions into the filters of each namespace. An object applies whole or
 //! not at all.
 
+mod at_ingress;
 mod candidate;
 mod denial;
 pub(super) mod envoy_filter;

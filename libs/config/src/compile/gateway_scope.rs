@@ -1,12 +1,12 @@
-//! The visitors that a Gateway can get at the shared ingress.
+//! The visitors that a Gateway can get at a shared ingress before 0.6.0.
 //!
-//! Without Kubernetes one ingress serves the Gateways of all namespaces. A guard that a team has for its own Gateway is
-//! therefore limited to the hosts and ports of that Gateway. A scope may be too wide, but never too narrow: it also has the
-//! listeners and routes that are not accepted.
+//! Such an ingress does not know the Gateway of a call, so a guard that a team has for its own Gateway is limited to the hosts
+//! and ports of that Gateway. A scope may be too wide, but never too narrow: it also has the listeners and routes that are
+//! not accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_mesh::{model::ingress::TARGET_PORTS, name::SYSTEM_NAMESPACE};
+use isthmus_mesh::model::ingress::TARGET_PORTS;
 
 use super::inputs::{dependencies::Reader, located::Located, named::ISTIO_GATEWAY};
 use crate::resource::{
@@ -75,12 +75,9 @@ pub(super) struct GatewayScope {
 }
 
 impl GatewayScope {
-    /// Returns the scope of a guard for some Gateways. `None`: it is for the whole ingress, because it belongs to the owners
-    /// of the ingress, or because a Gateway names a Service, which may lead its ports anywhere.
-    pub(super) fn of_guard(guard: &Located, is_root: bool, gateways: &[&Located], reader: &Reader<'_>) -> Option<Self> {
-        if is_root || guard.namespace() == SYSTEM_NAMESPACE {
-            return None;
-        }
+    /// Returns the scope of some Gateways. `None`: it is the whole ingress, because a Gateway names a Service, which may lead
+    /// its ports anywhere.
+    pub(super) fn new(gateways: &[&Located], reader: &Reader<'_>) -> Option<Self> {
         let mut scope = Self { visitors: BTreeMap::new(), known_ports: known_ports(reader) };
         for gateway in gateways {
             let Some(spec) = spec_of(gateway) else { continue };
@@ -135,17 +132,6 @@ impl GatewayScope {
     pub(super) fn other_ports(&self, own: impl IntoIterator<Item = u16>) -> BTreeSet<u16> {
         let own: BTreeSet<_> = own.into_iter().flat_map(forms).collect();
         &self.known_ports - &own
-    }
-
-    /// Says which visitors of other Gateways a guard with this scope applies to. `None`: it applies to none.
-    pub(super) fn overreach(scope: Option<&Self>) -> Option<String> {
-        let reason = "without Kubernetes one ingress serves all Gateways, so it is for";
-        let Some(scope) = scope else { return Some(format!("{reason} all of them")) };
-        let takes_all = |traffic: Traffic, Visitors { hosts, server_names }: &Visitors| {
-            traffic == Traffic::Requests && hosts.listed().is_none() && server_names.listed().is_none()
-        };
-        let ((port, _), _) = scope.visitors.iter().find(|((_, traffic), visitors)| takes_all(*traffic, visitors))?;
-        Some(format!("{reason} all hosts on port {port}; give the listener or each of its routes a host name"))
     }
 }
 

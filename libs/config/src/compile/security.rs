@@ -5,6 +5,7 @@
 
 mod coverage;
 mod mesh_resource;
+mod older_ingress;
 mod peers;
 mod policies;
 mod scoped;
@@ -29,6 +30,7 @@ pub(super) use self::targets::Lookup;
 use self::{
     coverage::Coverage,
     mesh_resource::Part,
+    older_ingress::OlderForms,
     targets::Resolved,
     waypoint_plan::{Accounts, Bound},
 };
@@ -67,6 +69,8 @@ struct Scope {
     for_mesh: Security,
     /// The size of that part in JSON. The part of the root namespaces has a limit of its own, and is not measured.
     for_mesh_bytes: usize,
+    /// What an ingress before 0.6.0 applies in place of that part.
+    older: OlderForms,
     findings: Vec<Finding>,
     coverage: Coverage,
 }
@@ -120,6 +124,7 @@ impl Scopes {
                     name.as_deref() == Some(SYSTEM_NAMESPACE) || output.mesh != Security::default();
                 is_mesh_outdated |= may_select_ingress || scope.for_mesh != output.mesh;
                 scope.for_mesh = output.mesh;
+                scope.older = output.older;
                 scope.findings = output.findings;
             }
             if !scope.sources.is_empty() || !scope.plan.is_empty() {
@@ -150,6 +155,7 @@ impl Scopes {
             namespace: name.as_deref(),
             content: &scope.for_mesh,
             bytes: scope.for_mesh_bytes,
+            older: &scope.older,
             policies: &scope.policies,
         })
     }

@@ -88,7 +88,7 @@ pub(super) struct Explainer<'a> {
     pub(super) scope: HostScope,
     /// The host of the service that was called, at a sidecar.
     pub(super) called: Option<String>,
-    /// The Istio Gateway whose server terminates TLS, at an ingress.
+    /// The Gateway of the call at an ingress, as the conditions of filters name it.
     pub(super) gateway: Option<String>,
     pub(super) explanation: Explanation,
 }

@@ -2,7 +2,7 @@
 
 use isthmus_mesh::request::{
     authorization,
-    ingress::{Listener, Protocol, listeners},
+    ingress::{Listener, Protocol, internal::gateway_of, listeners},
     path,
     route::{HostTable, split_authority},
 };
@@ -32,6 +32,7 @@ pub(super) fn explain(explainer: &mut Explainer<'_>) {
         let detail = format!("port {}, {}, for {}", server.port, describe::server(server), server.hosts.join(", "));
         explainer.step("server", &describe::gateway(gateway), detail);
     }
+    explainer.gateway = gateway_of(listener, name, name).map(|gateway| gateway.to_string());
     match (listener.protocol, call.has_tls(), listener.server(name)) {
         (Protocol::Http, true, _) => explainer.fail("", format!("port {} has no TLS", call.port)),
         (Protocol::Tls, false, _) => explainer.fail("", format!("port {} expects TLS; use https://", call.port)),
@@ -57,7 +58,6 @@ fn request(explainer: &mut Explainer<'_>, listener: &Listener, port: u16, handsh
         explainer.step("path", "", format!("normalised to {target}"));
     }
     explainer.routed.target = target.into();
-    explainer.gateway = listener.gateway(&call.host).map(|name| name.to_string());
     if !is_admitted(explainer, port, true) {
         return;
     }
@@ -72,10 +72,10 @@ fn request(explainer: &mut Explainer<'_>, listener: &Listener, port: u16, handsh
     }
 }
 
-/// Applies the security policies of the ingress itself.
+/// Applies the security policies of the ingress itself, and those of the Gateway of the call.
 fn is_admitted(explainer: &mut Explainer<'_>, port: u16, is_http: bool) -> bool {
     let (view, call) = (explainer.view, explainer.call);
-    let applied = view.own_policies();
+    let applied = view.own_ingress_policies().map(|own| own.at(explainer.gateway.as_deref())).unwrap_or_default();
     if !has_policies(&applied, Some(port)) {
         return true;
     }

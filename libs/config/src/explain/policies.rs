@@ -5,6 +5,7 @@ use isthmus_mesh::{
     model::security::{
         Applied,
         authorization::{Action, AuthorizationPolicy},
+        internal::split_key,
         waypoint::Stage,
     },
 };
@@ -27,14 +28,29 @@ pub struct PolicyRow {
     pub detail: String,
 }
 
-/// Returns the rows of each port that has policies of its own, and then those of all other ports.
+/// Returns the rows of each port that has policies of its own, and then those of all other ports. At the
+/// shared ingress, each Gateway that has policies of its own comes first.
 #[must_use]
 pub fn policies(view: &ProxyView) -> Vec<PolicyRow> {
-    let applied = view.own_policies();
+    let Some(of_ingress) = view.own_ingress_policies() else { return of_ports(view, &view.own_policies()) };
+    let mut rows = vec![];
+    for key in of_ingress.gateways() {
+        let Some((namespace, name)) = split_key(&key) else { continue };
+        rows.push(row("STAGE", String::new(), format!("the policies for a call to the Gateway {namespace}/{name}")));
+        rows.extend(of_ports(view, &of_ingress.at(Some(key.as_str()))));
+    }
+    if !rows.is_empty() {
+        rows.push(row("STAGE", String::new(), "the policies for a call to any other Gateway".into()));
+    }
+    rows.extend(of_ports(view, &of_ingress.at(None)));
+    rows
+}
+
+fn of_ports(view: &ProxyView, applied: &Applied<'_>) -> Vec<PolicyRow> {
     let of_port = |port| {
         let mtls = applied.mtls(port);
         let mtls = row("MTLS", describe::peer_authentication(mtls), mtls.mode.to_string());
-        let rows = view.proxy.ingress_ports.is_none().then_some(mtls).into_iter().chain(stages(&applied, port));
+        let rows = view.proxy.ingress_ports.is_none().then_some(mtls).into_iter().chain(stages(applied, port));
         rows.map(move |row| PolicyRow { port, ..row })
     };
     applied.special_ports().into_iter().map(Some).chain([None]).flat_map(of_port).collect()

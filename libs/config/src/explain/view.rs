@@ -15,7 +15,7 @@ use isthmus_mesh::{
         filter::{Filter, Filters},
         ingress::{Ingress, Settings},
         proxy::Proxy,
-        security::{Applied, Security},
+        security::{Applied, Security, internal::IngressPolicies},
     },
     name::{ClusterName, HostScope, ServiceName, SpiffeId},
     request::{
@@ -202,11 +202,30 @@ impl ProxyView {
 
     /// Returns the security policies of a workload.
     pub(crate) fn policies(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Applied<'_> {
-        let security = |namespace| match self.resource(&Security::key(namespace))? {
+        Applied::new(self.security(namespace), namespace, labels)
+    }
+
+    /// Returns the security policies of an ingress, which depend on the Gateway of a call.
+    pub(crate) fn ingress_policies<'a>(
+        &'a self,
+        namespace: &'a str,
+        labels: &BTreeMap<String, String>,
+    ) -> IngressPolicies<'a> {
+        IngressPolicies::new(self.security(namespace), namespace, labels)
+    }
+
+    fn security(&self, namespace: &str) -> Vec<&Security> {
+        let of_scope = |scope| match self.resource(&Security::key(scope))? {
             Resource::Security(security) => Some(&**security),
             _ => None,
         };
-        Applied::new([None, Some(namespace)].into_iter().filter_map(security), namespace, labels)
+        [None, Some(namespace)].into_iter().filter_map(of_scope).collect()
+    }
+
+    /// Returns `None` if the proxy is no ingress.
+    pub(crate) fn own_ingress_policies(&self) -> Option<IngressPolicies<'_>> {
+        let labels = self.proxy.current_labels.as_ref().unwrap_or(&self.proxy.labels);
+        self.proxy.ingress_ports.is_some().then(|| self.ingress_policies(&self.proxy.namespace, labels))
     }
 
     pub(crate) fn own_policies(&self) -> Applied<'_> {

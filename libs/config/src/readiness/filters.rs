@@ -6,6 +6,7 @@ use isthmus_mesh::{
     model::{
         Resource, StringMatch,
         filter::{Action, Bucket, Condition, Direction, Filter, Filters, Property},
+        security::internal::is_gateway_condition,
     },
     name::SpiffeId,
     readiness::Kind,
@@ -35,6 +36,8 @@ pub(super) struct Request<'a> {
     pub(super) caller: Option<&'a SpiffeId>,
     /// Empty: it is not known.
     pub(super) method: &'a str,
+    /// The key of its Gateway, at an ingress.
+    pub(super) gateway: Option<&'a str>,
 }
 
 /// A rate limit of all pods together.
@@ -101,7 +104,7 @@ impl GuardingFilter {
 
 impl<'a> Request<'a> {
     pub(super) fn inbound(pods: &'a Pods, host: &'a str, port: u16) -> Self {
-        Self { pods, direction: Direction::Inbound, host, port, caller: None, method: "" }
+        Self { pods, direction: Direction::Inbound, host, port, caller: None, method: "", gateway: None }
     }
 
     pub(super) fn outbound(pods: &'a Pods, host: &'a str, port: u16) -> Self {
@@ -114,7 +117,7 @@ impl<'a> Request<'a> {
     }
 
     fn as_call(&self) -> Call<'a> {
-        let Self { pods, direction, host, port, caller, method } = *self;
+        let Self { pods, direction, host, port, caller, method, gateway } = *self;
         let target_port = if direction == Direction::Outbound { port } else { pods.target(port) };
         let arrival = Arrival {
             direction,
@@ -124,7 +127,7 @@ impl<'a> Request<'a> {
             target_port,
             caller,
             client: None,
-            gateway: None,
+            gateway,
         };
         Call { head: bare_request(method, port), arrival, route: RouteId::default() }
     }
@@ -142,6 +145,7 @@ impl<'a> Request<'a> {
 
     fn decides(&self, condition: &Condition) -> bool {
         self.knows(&condition.property)
+            || self.gateway.is_some() && is_gateway_condition(condition)
             || condition.property == Property::Path && condition.any_of.iter().any(is_any_path)
     }
 

@@ -53,9 +53,13 @@ impl Guards {
     }
 
     pub(super) fn for_request(configuration: &Configuration, request: &Request<'_>, is_http: bool) -> Self {
-        let Request { pods, host, port, direction, .. } = *request;
+        let Request { pods, host, port, direction, gateway, .. } = *request;
         let is_public = direction == Direction::Ingress;
-        let applied = configuration.applied(pods, port);
+        let applied = if is_public {
+            configuration.view.ingress_policies(pods.service.namespace(), &pods.labels).at(gateway)
+        } else {
+            configuration.applied(pods, port)
+        };
         let target = pods.target(port);
         let head = RequestHead { authority: host, ..bare_request("", target) };
         let call = Call { port: target, http: is_http.then_some(&head), ..Call::default() };

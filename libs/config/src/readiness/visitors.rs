@@ -61,7 +61,9 @@ impl Configuration {
         // Of this name, only the namespace matters.
         let name = ServiceName::new(namespace, "ingress").ok()?;
         let pods = Pods::assumed(name, service_account.clone(), labels.clone(), targets);
-        let request = Request { direction: Direction::Ingress, ..Request::inbound(&pods, &host.name, host.port) };
+        let key = gateway.key();
+        let inbound = Request::inbound(&pods, &host.name, host.port);
+        let request = Request { direction: Direction::Ingress, gateway: Some(&key), ..inbound };
         Some(Guards::for_request(self, &request, host.is_http))
     }
 }

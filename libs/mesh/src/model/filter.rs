@@ -62,7 +62,7 @@ impl Filters {
 
     /// Returns the filters for a proxy that runs all scripts.
     pub fn current(&self) -> impl Iterator<Item = &Filter> {
-        self.iter().filter(|filter| !filter.is_fallback)
+        self.iter().filter(|filter| !filter.is_fallback && !filter.is_for_older_ingress())
     }
 
     /// Returns the filters for a process that holds the keys of several namespaces. It runs only the scripts of the root
@@ -101,6 +101,14 @@ pub struct Filter {
     /// True if it is only for proxies that do not run the script of its origin.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_fallback: bool,
+}
+
+impl Filter {
+    /// Returns true if it is for an ingress that cannot tell whether a request is for the filter's Gateway. The filter then
+    /// has a counterpart with the opposite condition.
+    pub(super) fn is_for_older_ingress(&self) -> bool {
+        self.conditions.iter().any(|condition| condition.property == Property::Gateway && condition.is_negated)
+    }
 }
 
 /// The way of a request through a proxy.
@@ -160,7 +168,8 @@ pub enum Property {
     /// The IP address of the client.
     ClientAddress,
     /// At an ingress, `namespace/name` of the Istio Gateway whose server has terminated TLS. At a sidecar,
-    /// [`SIDECAR_GATEWAY`]. Since wire version 3.
+    /// [`SIDECAR_GATEWAY`]. Since wire version 3. Since release 0.6.0, a request at a Gateway of the Gateway API has the
+    /// key of that Gateway in the feed.
     Gateway,
 }
 

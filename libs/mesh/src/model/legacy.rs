@@ -8,6 +8,7 @@ use super::{
     security::{
         PeerPolicy, Security, Settings, Targeted,
         authorization::AuthorizationPolicy,
+        internal::is_gateway_condition,
         waypoint::{Binding, BoundPorts, Mark, Waypoints},
     },
 };
@@ -64,6 +65,12 @@ fn needs_version_3(filter: &Filter) -> bool {
 fn in_version_2(filter: &Filter) -> Option<Filter> {
     if !needs_version_3(filter) {
         return Some(filter.clone());
+    }
+    // Of the two forms of a guard at the shared ingress, the one with conditions on hosts and ports is enough.
+    if filter.conditions.iter().any(is_gateway_condition) {
+        let mut older = filter.clone();
+        older.conditions.retain(|condition| !is_gateway_condition(condition));
+        return filter.is_for_older_ingress().then_some(older);
     }
     let action = match &filter.action {
         Action::Authenticate(_) => Action::deny(),

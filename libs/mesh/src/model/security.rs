@@ -5,6 +5,8 @@
 
 mod applied;
 pub mod authorization;
+#[doc(hidden)]
+pub mod internal;
 mod peer;
 pub mod waypoint;
 

@@ -13,6 +13,8 @@
 //! | `withdrawal` | the hosts that a drain withdraws |
 
 mod builder;
+#[doc(hidden)]
+pub mod internal;
 mod order;
 mod port;
 pub mod proxy_protocol;
@@ -111,7 +113,8 @@ impl Listener {
     /// share their routes among Gateways, so Istio lets no patch name their Gateway.
     #[must_use]
     pub fn gateway(&self, server_name: &str) -> Option<&Arc<str>> {
-        self.server(server_name)?.1.gateway.as_ref()
+        let (_, server) = self.server(server_name)?;
+        server.gateway.as_ref().filter(|_| server.api == Api::Istio)
     }
 
     /// Returns the routes to try for a request to `host`, which has no port. `handshake` is the position of the server

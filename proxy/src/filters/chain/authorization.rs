@@ -64,6 +64,7 @@ impl Authorization {
             destination: local.unwrap_or(SocketAddr::from(([0; 4], 0))),
             is_tcp_port: false,
             scheme: "http",
+            gateway: None,
         };
         Self::new(connection, None)
     }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use isthmus_http::{Request, RequestHead};
-use isthmus_mesh::request::{filter::Chain, route::split_authority};
+use isthmus_mesh::{
+    model::filter::{Condition, Direction, Property},
+    request::{filter::Chain, ingress::Misdirected, route::split_authority},
+};
 
 use super::{Connection, Found, hosts_in, tables_of};
 use crate::{
@@ -49,11 +52,6 @@ impl Connection {
         chain::admit(&self.worker, entry, request).await
     }
 
-    /// Returns the Istio Gateway whose server has terminated TLS. All requests of the connection get its routes.
-    pub(super) fn gateway(&self, table: &Table) -> Option<Arc<str>> {
-        table.ports.get(&self.address)?.listener.gateway(&self.downstream.server_name).cloned()
-    }
-
     /// Returns the name of the virtual host that has the routes for a host.
     fn virtual_host(&self, table: &Table, host: &str) -> Option<String> {
         let listener = &table.ports.get(&self.address)?.listener;
@@ -61,7 +59,28 @@ impl Connection {
         server.virtual_host(host)
     }
 
-    pub(super) fn current_routes(&self, head: &RequestHead) -> Found {
+    /// Returns the routes for the host that scripts have given a request. `judged_at` is the Gateway whose policies and
+    /// filters it has passed. It must not enter another Gateway whose guards it has not met.
+    pub(super) fn routes_after_scripts(&self, head: &RequestHead, judged_at: Option<&str>) -> Found {
+        let table = self.worker.shared.servers.table.load();
+        let host = host_of(head);
+        match self.gateway(&table, host) {
+            Some(gateway) if judged_at != Some(&*gateway) && self.has_guards(&gateway) => Some(Err(Misdirected)),
+            _ => self.routes(&table, host),
+        }
+    }
+
+    fn has_guards(&self, gateway: &str) -> bool {
+        let shared = &self.worker.shared;
+        let names_gateway = |condition: &Condition| {
+            condition.property == Property::Gateway && condition.any_of.iter().any(|name| name.matches(gateway))
+        };
+        let chain = shared.filters.chain(Direction::Ingress).filter(|chain| chain.needs_gateway);
+        shared.policies.has_gateway(gateway)
+            || chain.is_some_and(|chain| chain.filters.iter().flat_map(|filter| &filter.conditions).any(names_gateway))
+    }
+
+    fn current_routes(&self, head: &RequestHead) -> Found {
         self.routes(&self.worker.shared.servers.table.load(), host_of(head))
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{internal::fair_share, json_size::json_size, model::filter::Filter};
 
-use super::{envoy_filter, process_access, rate_limit, scripts, targets::AtIngress, traffic_extension};
+use super::{at_ingress::AtIngress, envoy_filter, process_access, rate_limit, scripts, traffic_extension};
 use crate::{
     compile::{
         finding::Finding,
@@ -17,10 +17,12 @@ use crate::{
 
 /// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
 pub(super) const MAX_BYTES: usize = 512 * 1024;
-/// Bytes of the guards that all namespaces have for the shared ingress. No namespace can use more than [`MAX_BYTES`] of it.
+/// Bytes of the guards that all namespaces have for the shared ingress. No namespace can use more than twice
+/// [`MAX_BYTES`] of it.
 pub(super) const MAX_SHARED_BYTES: usize = 8 << 20;
 
-/// The size of some filters and the filters, or else the field and the reason for which their object is refused.
+/// The size of one form of some filters, and the filters in all forms. The error has the field and the reason for which
+/// their object is refused.
 type Outcome = Result<(usize, Vec<Filter>), (String, String)>;
 
 pub(super) struct Candidate<'a> {
@@ -55,15 +57,17 @@ impl<'a> Candidate<'a> {
                 })
             }
             Body::TrafficExtension(spec) => {
-                let mut filters = traffic_extension::filters(located, spec, sources.objects, findings);
-                for filter in &mut filters {
-                    filter.conditions.extend(at_ingress.iter().flat_map(|own| own.conditions.iter().cloned()));
-                }
-                Ok(scripts::complete(located, filters))
+                let filters = traffic_extension::filters(located, spec, sources.objects, findings);
+                let filters = scripts::complete(located, filters);
+                Ok(match &at_ingress {
+                    Some(own) => filters.iter().flat_map(|filter| own.named.of(filter)).collect(),
+                    None => filters,
+                })
             }
             _ => Ok(vec![]),
         };
-        Self { located, at_ingress, compiled: Some(filters.map(|filters| (json_size(&filters), filters))) }
+        let forms = at_ingress.as_ref().map_or(1, |own| own.named.count());
+        Self { located, at_ingress, compiled: Some(filters.map(|filters| (json_size(&filters) / forms, filters))) }
     }
 }
 
@@ -72,12 +76,12 @@ pub(super) fn admit_to_shared_ingress(candidates: &[Candidate<'_>]) -> Vec<bool>
     let mut bytes_by_namespace = BTreeMap::<&str, usize>::new();
     let mut claims = vec![];
     for (position, Candidate { located, at_ingress, compiled }) in candidates.iter().enumerate() {
-        let (Some(_), Some(Ok((size, _)))) = (at_ingress, compiled) else { continue };
+        let (Some(at_ingress), Some(Ok((size, _)))) = (at_ingress, compiled) else { continue };
         let bytes = bytes_by_namespace.entry(located.namespace()).or_default();
         // What the limit of its own namespace refuses must not take room from the others.
         if *bytes + size <= MAX_BYTES {
             *bytes += size;
-            claims.push((position, (located.namespace(), *size)));
+            claims.push((position, (located.namespace(), size * at_ingress.named.count())));
         }
     }
     let fit = fair_share::admit(claims.iter().map(|(_, claim)| *claim), MAX_SHARED_BYTES);

@@ -5,14 +5,17 @@ use std::collections::BTreeMap;
 
 use isthmus_mesh::{
     json_size::json_size,
-    model::filter::{Action, Condition, Direction, Filter, Level},
+    model::{
+        filter::{Action, Condition, Direction, Filter, Level},
+        security::internal::whole_ingress,
+    },
 };
 
 use super::{
     MAX_BYTES,
+    at_ingress::AtIngress,
     envoy_filter::{self, ALL_DIRECTIONS},
-    targets::{self, AtIngress},
-    traffic_extension,
+    targets, traffic_extension,
 };
 use crate::{
     compile::inputs::{local_objects::LocalObjects, located::Located},
@@ -33,18 +36,18 @@ pub(super) fn add(
     let Some(guard) = located.object.guard().filter(|_| *bytes <= MAX_BYTES_WITH_DENIALS) else { return };
     let mut scopes: Vec<_> = guard.requests.iter().flat_map(scopes).collect();
     scopes.dedup();
+    let unlimited = AtIngress::default();
+    let AtIngress { named, of_namespace, .. } = at_ingress.unwrap_or(&unlimited);
     for labels in targets::selectors(located, &guard.selection, objects, &mut vec![]) {
         for (conditions, directions) in &scopes {
-            let mut filter = denial(located, labels.clone(), directions.clone(), conditions.clone());
-            filter.conditions.extend(at_ingress.into_iter().flat_map(|own| own.conditions.iter().cloned()));
-            *bytes += json_size(&filter);
+            let forms = named.of(&denial(located, labels.clone(), directions.clone(), conditions.clone()));
+            *bytes += forms.iter().map(json_size).sum::<usize>();
             if *bytes > MAX_BYTES_WITH_DENIALS {
                 // One denial of everything stands for the rest of this object and for all later ones.
-                let labels = at_ingress.map(|_| targets::shared_ingress()).unwrap_or_default();
-                let conditions = at_ingress.map(|own| own.of_namespace.clone()).unwrap_or_default();
-                return filters.push(denial(located, labels, ALL_DIRECTIONS.into(), conditions));
+                let labels = at_ingress.map(|_| whole_ingress().labels).unwrap_or_default();
+                return filters.extend(of_namespace.of(&denial(located, labels, ALL_DIRECTIONS.into(), vec![])));
             }
-            filters.push(filter);
+            filters.extend(forms);
         }
     }
 }

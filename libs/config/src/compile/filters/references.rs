@@ -6,6 +6,7 @@ use isthmus_mesh::{
     model::{
         StringMatch,
         filter::{Action, Filter, Property},
+        security::internal::is_gateway_condition,
     },
     request::filter::unset_namespaces,
 };
@@ -55,8 +56,12 @@ fn gateways(reader: &Reader<'_>) -> BTreeMap<String, bool> {
     described.collect()
 }
 
+/// Returns the Istio Gateway that the match of a patch names.
 fn named_gateway(filter: &Filter) -> Option<&String> {
     let condition = filter.conditions.iter().find(|condition| condition.property == Property::Gateway)?;
+    if is_gateway_condition(condition) {
+        return None;
+    }
     if let StringMatch::Exact(name) = condition.any_of.first()? { Some(name) } else { None }
 }
 

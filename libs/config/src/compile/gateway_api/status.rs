@@ -16,7 +16,7 @@ pub const CONTROLLER: &str = "isthmus.dev/gateway-controller";
 /// The GatewayClass of the mesh.
 pub const CLASS: &str = "isthmus";
 /// The label with the Gateway's name, on its pods and on the other objects that are created for it.
-pub const GATEWAY_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
+pub const GATEWAY_LABEL: &str = isthmus_mesh::model::security::internal::GATEWAY_LABEL;
 /// Condition: the object is valid and in use.
 pub const ACCEPTED: &str = "Accepted";
 /// Condition: all objects that it refers to exist.

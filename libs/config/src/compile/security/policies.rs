@@ -1,20 +1,26 @@
 //! Compiles the policies of a namespace or of the mesh. One that cannot be enforced as written denies what it selects.
 
+use std::collections::BTreeSet;
+
 use isthmus_mesh::{
     json_size::json_size,
-    model::security::{Security, Settings, Target, Targeted, authorization::AuthorizationPolicy},
+    model::security::{
+        Security, Settings, Target, Targeted,
+        authorization::AuthorizationPolicy,
+        internal::{older_ingress, whole_ingress},
+    },
 };
 use serde::Serialize;
 
 use super::{
-    peers, scoped,
-    targets::{Resolved, shared_ingress},
+    older_ingress::{self as older, OlderForms},
+    peers,
+    targets::Resolved,
 };
 use crate::{
     compile::{
         authorization::{self, DRY_RUN, is_dry_run},
         finding::{Finding, Kind},
-        gateway_scope::GatewayScope,
         inputs::located::Located,
     },
     resource::{
@@ -39,6 +45,8 @@ pub(super) struct Output {
     pub(super) own: Security,
     /// What all proxies get.
     pub(super) mesh: Security,
+    /// What an ingress before 0.6.0 applies in place of the AuthorizationPolicies for Gateways in `mesh`.
+    pub(super) older: OlderForms,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -71,26 +79,28 @@ pub(super) fn compile(scope: Option<&str>, policies: &[Resolved], settings: &Set
     if compiler.denies_whole_scope {
         // The shared ingress is no workload of the namespace.
         compiler.output.mesh.authorization.extend(denial_at_ingress(policies).map(|(_, denial)| denial));
+        compiler.output.mesh.authorization.extend(older::denial(policies).map(|(_, denial)| denial));
     }
     compiler.output
 }
 
 /// Returns one denial for the Gateways of all policies that are for the shared ingress, in the name of the newest policy.
 pub(super) fn denial_at_ingress(policies: &[Resolved]) -> Option<(&Located, Targeted<AuthorizationPolicy>)> {
-    let ingress = shared_ingress();
+    let ingress = whole_ingress();
     let at_ingress: Vec<_> = policies.iter().filter(|policy| policy.targets.contains(&ingress)).collect();
     let located = &at_ingress.last()?.located;
-    let mut policy = AuthorizationPolicy::deny_all(located.namespace(), &located.object.metadata.name);
-    if at_ingress.iter().all(|policy| policy.scope.is_some()) {
-        let mut all = GatewayScope::default();
-        at_ingress.iter().flat_map(|policy| &policy.scope).for_each(|scope| all.add(scope));
-        policy = scoped::limit(&policy, &all);
-    }
-    Some((located, Targeted { targets: vec![ingress], policy }))
+    let policy = AuthorizationPolicy::deny_all(located.namespace(), &located.object.metadata.name);
+    let targets = if at_ingress.iter().any(|policy| policy.gateways.is_empty()) {
+        vec![ingress]
+    } else {
+        let gateways: BTreeSet<_> = at_ingress.iter().flat_map(|policy| &policy.gateways).collect();
+        gateways.into_iter().cloned().collect()
+    };
+    Some((located, Targeted { targets, policy }))
 }
 
 impl Compiler<'_> {
-    fn add(&mut self, resolved @ Resolved { located, targets, .. }: &Resolved) -> Result<(), TooLarge> {
+    fn add(&mut self, resolved @ Resolved { located, targets, gateways, .. }: &Resolved) -> Result<(), TooLarge> {
         let Body::Security(spec) = &located.object.body else { return Ok(()) };
         if let Some(reason) = dry_run_problem(located) {
             let finding = located.finding(Kind::Invalid, "metadata.annotations", format!("{DRY_RUN} {reason}"));
@@ -107,8 +117,13 @@ impl Compiler<'_> {
                     self.output.findings.push(located.finding(Kind::Unsupported, field, reason).advice_if(is_advice));
                 }
                 let rules = spec.rules();
-                self.reserve(&(targets, &rules), MAX_BYTES)?;
-                self.distribute(targets, &rules, |security| &mut security.jwt);
+                self.reserve(&(targets, gateways, &rules), MAX_BYTES)?;
+                self.distribute(&other_targets(resolved), &rules, |security| &mut security.jwt);
+                if !gateways.is_empty() {
+                    // The rules for tokens have no conditions, so an older ingress applies them to all its requests.
+                    let targets = gateways.iter().cloned().chain([older_ingress()]).collect();
+                    self.output.mesh.jwt.push(Targeted { targets, policy: rules });
+                }
             }
             SecuritySpec::Peer(spec) => match peers::compile(located, spec, self.scope.is_none(), &self.peers) {
                 Ok(peer) => {
@@ -146,20 +161,17 @@ impl Compiler<'_> {
     /// Adds a policy for its targets, if it fits into the limit.
     fn add_authorization(
         &mut self,
-        Resolved { targets, scope, .. }: &Resolved,
+        resolved @ Resolved { targets, gateways, scope, .. }: &Resolved,
         policy: &AuthorizationPolicy,
         limit: usize,
     ) -> Result<(), TooLarge> {
-        let growth = scope.as_ref().map_or(0, |scope| scoped::growth(policy, scope));
-        self.reserve(&(targets, policy), limit.saturating_sub(growth))?;
-        self.bytes += growth;
-        let ingress = shared_ingress();
-        let mut targets = targets.clone();
-        if let Some(scope) = scope.as_ref().filter(|_| targets.contains(&ingress)) {
-            targets.retain(|target| *target != ingress);
-            self.distribute(&[ingress], &scoped::limit(policy, scope), |security| &mut security.authorization);
+        self.reserve(&(targets, gateways, policy), limit)?;
+        self.distribute(&other_targets(resolved), policy, |security| &mut security.authorization);
+        if !gateways.is_empty() {
+            // The shared ingress does not get the resource of the policy's namespace.
+            self.output.mesh.authorization.push(Targeted { targets: gateways.clone(), policy: policy.clone() });
+            self.output.older.add(policy, scope.as_ref());
         }
-        self.distribute(&targets, policy, |security| &mut security.authorization);
         Ok(())
     }
 
@@ -214,6 +226,16 @@ impl Compiler<'_> {
     fn report(&mut self, located: &Located, kind: Kind, field: &str, reason: String) {
         self.output.findings.push(located.finding(kind, field, reason));
     }
+}
+
+/// Returns the targets of a policy, without the shared ingress if the policy is only for some of its Gateways.
+fn other_targets(Resolved { targets, gateways, .. }: &Resolved) -> Vec<Target> {
+    let mut others = targets.clone();
+    if !gateways.is_empty() {
+        let ingress = whole_ingress();
+        others.retain(|target| *target != ingress);
+    }
+    others
 }
 
 /// Says why a policy with the annotation is enforced all the same.

@@ -1,5 +1,4 @@
-//! Limits an AuthorizationPolicy at the shared ingress to the visitors of its Gateways. The limits are ordinary conditions,
-//! so proxies of every release enforce them.
+//! Limits an AuthorizationPolicy to the visitors of its Gateways by ordinary conditions, for a shared ingress before 0.6.0.
 
 use std::collections::BTreeMap;
 

@@ -5,10 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{
     model::{
-        ingress::{INGRESS_ACCOUNT, OwnGateways, SHARED_NAMESPACES},
-        security::{Target, waypoint::has_reserved_label},
+        ingress::{OwnGateways, SHARED_NAMESPACES},
+        security::{
+            Target,
+            internal::{gateway_target, whole_ingress},
+            waypoint::has_reserved_label,
+        },
     },
-    name::{SYSTEM_NAMESPACE, ServiceName},
+    name::ServiceName,
 };
 
 use crate::{
@@ -17,6 +21,7 @@ use crate::{
         finding::{Finding, Kind},
         gateway_api::status::{GATEWAY_LABEL, Status, StatusMap},
         gateway_scope::GatewayScope,
+        ingress_owners,
         inputs::{
             dependencies::Reader, gateway_names, local_objects::LocalObjects, located::Located, named::ISTIO_GATEWAY,
             workloads::Workloads,
@@ -29,7 +34,6 @@ use crate::{
         gateway_api::{GROUP, Spec},
         istio::{
             policy_target::{Selection, TargetKind, TargetRef},
-            security::SecuritySpec,
             waypoint,
         },
         kubernetes::{ServiceSpec, TargetPort},
@@ -46,7 +50,9 @@ pub(super) struct Resolved {
     /// True if `targets` depend on other objects.
     pub(super) has_references: bool,
     pub(super) targets: Vec<Target>,
-    /// The visitors that it is for, if the shared ingress is among its targets. `None`: all of them.
+    /// The Gateways that it is for, if the shared ingress is among its targets. Empty: all of them.
+    pub(super) gateways: Vec<Target>,
+    /// The visitors of these Gateways, for an ingress before 0.6.0. `None`: they may be any.
     pub(super) scope: Option<GatewayScope>,
     pub(super) findings: Vec<Finding>,
 }
@@ -84,7 +90,7 @@ impl Resolved {
                 continue;
             }
             match lookup.find(reference, located.namespace(), is_root) {
-                Ok(found) if reference.kind == "Gateway" && found == [shared_ingress()] => {
+                Ok(found) if reference.kind == "Gateway" && found == [whole_ingress()] => {
                     let name = format!("{}/{}", located.namespace(), reference.name);
                     shared_gateways.extend(lookup.objects.gateways().get(&name));
                     shared_field.get_or_insert(field);
@@ -98,14 +104,15 @@ impl Resolved {
                 }
             }
         }
-        // The rules for tokens have no conditions, so they cannot be limited to some hosts.
-        let can_be_limited = !matches!(located.object.body, Body::Security(SecuritySpec::Request(_)));
+        if ingress_owners::have(located, is_root) {
+            shared_gateways.clear();
+            let reason = ingress_owners::APPLIES_TO_ALL;
+            findings.extend(shared_field.map(|field| located.finding(Kind::Unsupported, field, reason.into())));
+        }
+        let target_of = |gateway: &&Located| gateway_target(gateway.namespace(), &gateway.object.metadata.name);
+        let gateways: Vec<_> = shared_gateways.iter().map(target_of).collect();
         let reader = Reader::new(lookup.objects.named());
-        let scope = (!shared_gateways.is_empty())
-            .then(|| GatewayScope::of_guard(located, is_root, &shared_gateways, &reader))
-            .flatten();
-        let overreach = GatewayScope::overreach(scope.as_ref().filter(|_| can_be_limited));
-        findings.extend(shared_field.zip(overreach).map(|(field, why)| located.finding(Kind::Unsupported, field, why)));
+        let scope = if gateways.is_empty() { None } else { GatewayScope::new(&shared_gateways, &reader) };
         let has_references = selection.targets().next().is_some();
         let labels = selection.selector.match_labels;
         // An invalid policy may have both.
@@ -119,7 +126,8 @@ impl Resolved {
         // No workload has such a label, and a proxy would take it for a binding to a waypoint.
         targets.retain(|target| !has_reserved_label(&target.labels));
         targets.dedup();
-        Self { located: located.clone(), has_references: has_references || closes_ingresses, targets, scope, findings }
+        let has_references = has_references || closes_ingresses;
+        Self { located: located.clone(), has_references, targets, gateways, scope, findings }
     }
 
     /// Returns true if a target selects a workload of the policy's scope.
@@ -223,7 +231,7 @@ impl Lookup<'_> {
         let Status::Gateway(status) = self.gateways.get(&key)? else { return None };
         let labels = [(GATEWAY_LABEL.into(), status.deployment.gateway_label.clone())].into();
         let own = Target { namespace: Some(gateway.namespace().into()), labels, ..Target::default() };
-        Some(if gateway.is_from_api_server() { own } else { shared_ingress() })
+        Some(if gateway.is_from_api_server() { own } else { whole_ingress() })
     }
 
     fn service(&self, namespace: &str, name: &str) -> Found {
@@ -282,11 +290,6 @@ fn workloads(namespace: &str, labels: BTreeMap<String, String>, ports: BTreeSet<
         ports: ports.into_iter().collect(),
         ..Target::default()
     }])
-}
-
-pub(super) fn shared_ingress() -> Target {
-    let labels = [("istio".into(), INGRESS_ACCOUNT.into())].into();
-    Target { namespace: Some(SYSTEM_NAMESPACE.into()), labels, ..Target::default() }
 }
 
 fn missing(kind: &str, namespace: &str, name: &str) -> (Kind, String) {

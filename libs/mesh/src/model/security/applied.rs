@@ -88,6 +88,16 @@ impl<'a> Applied<'a> {
     /// Selects the policies of a workload. Resources of other namespaces are passed over.
     #[must_use]
     pub fn new(resources: impl IntoIterator<Item = &'a Security>, namespace: &str, labels: &Labels) -> Self {
+        Self::with_target(resources, namespace, labels, None)
+    }
+
+    /// Also selects the policies that have the target `further`.
+    pub(super) fn with_target(
+        resources: impl IntoIterator<Item = &'a Security>,
+        namespace: &str,
+        labels: &Labels,
+        further: Option<&Target>,
+    ) -> Self {
         let resources: Vec<_> = resources.into_iter().collect();
         let [mesh, own] =
             [None, Some(namespace)].map(|name| resources.iter().copied().find(|one| one.namespace.as_deref() == name));
@@ -97,7 +107,7 @@ impl<'a> Applied<'a> {
         let peers = [oldest_peer(own, false), oldest_peer(own, true), oldest_peer(mesh, true)];
         let both = || mesh.into_iter().chain(own);
         let waypoints = || both().map(|one| &one.waypoints);
-        let applies = |target: &Target| target.selects(namespace, labels);
+        let applies = |target: &Target| target.selects(namespace, labels) || further == Some(target);
         let authorization = Selected::all(
             both().flat_map(|one| &one.authorization),
             waypoints().flat_map(|one| &one.authorization),

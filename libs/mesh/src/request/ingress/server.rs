@@ -28,7 +28,8 @@ pub struct MergedServer {
     /// The routes of connections that the Gateway's own resource has. `None`: it reads HTTP.
     pub streams: Option<Arc<[StreamRoute]>>,
     pub(super) api: Api,
-    /// `namespace/name` of its Gateway, if that is of Istio and the server has TLS.
+    /// The key of its Gateway, or `namespace/name` for one of Istio. Istio's servers without TLS have none, because several
+    /// Gateways share them.
     pub(super) gateway: Option<Arc<str>>,
     pub(super) hosts: HostTable<LazyRoutes>,
     pub(super) named_streams: HostTable<NamedStreams>,
@@ -42,8 +43,11 @@ impl MergedServer {
             ServerRoutes::Http(_) => None,
         };
         let api = gateway.api;
-        let is_named = api == Api::Istio && !matches!(server.tls, ServerTls::None);
-        let gateway = is_named.then(|| format!("{}/{}", gateway.namespace, gateway.name).into());
+        let gateway = match (api, &server.tls) {
+            (Api::GatewayApi, _) => Some(gateway.key().into()),
+            (Api::Istio, ServerTls::None) => None,
+            (Api::Istio, _) => Some(format!("{}/{}", gateway.namespace, gateway.name).into()),
+        };
         Self {
             port: server.port,
             tls: server.tls.clone(),

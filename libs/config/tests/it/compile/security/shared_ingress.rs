@@ -2,16 +2,23 @@
 
 use std::sync::Arc;
 
-use isthmus_config::resource::recover_policies;
+use isthmus_config::{
+    explain::{self, ProxyView},
+    resource::recover_policies,
+};
 use isthmus_mesh::{
     model::{
-        filter::{Direction, Filters},
-        ingress::own_labels,
+        filter::{Direction, Filters, Property},
+        ingress::{TARGET_PORTS, own_labels},
+        legacy::SplitFilters,
+        proxy::Proxy,
+        security::internal::IngressPolicies,
     },
     request::{
         authorization::{self, Engine, TrustDomains},
         filter::{self, Arrival, RouteId},
-        route::{RequestHead, Source},
+        ingress::{internal::gateway_of, listeners},
+        route::{RequestHead, Source, split_authority},
     },
 };
 
@@ -43,9 +50,46 @@ fn with_guard(blogs: &str, guard: &str) -> Cluster {
     cluster
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Release {
+    Current,
+    /// One before 0.6.0, whose ingress does not know the Gateway of a call.
+    Older,
+}
+
+/// Returns the Gateway that the ingress finds for a host or a server name.
+fn gateway_at(compiled: &Compiled, port: u16, name: &str) -> Option<Arc<str>> {
+    let gateways = compiled.resources.values().filter_map(|resource| match &**resource {
+        Resource::Ingress(gateway) => Some(&**gateway),
+        _ => None,
+    });
+    let target_port = |port| TARGET_PORTS.iter().find(|(written, _)| *written == port).map_or(port, |(_, own)| *own);
+    let all = listeners(gateways.collect(), |_, port| target_port(port));
+    gateway_of(all.get(&(None, port))?, name, name)
+}
+
+fn selected<'a>(compiled: &'a Compiled, release: Release, gateway: Option<&str>) -> Applied<'a> {
+    let labels = &own_labels("ingressgateway");
+    let resources = compiled.resources.values().filter_map(|resource| match &**resource {
+        Resource::Security(security) => Some(&**security),
+        _ => None,
+    });
+    match release {
+        Release::Current => IngressPolicies::new(resources, "isthmus-system", labels).at(gateway),
+        Release::Older => Applied::new(resources, "isthmus-system", labels),
+    }
+}
+
+/// Returns the verdict on a visitor, which must be the same in all releases.
+fn passes(compiled: &Compiled, visitor: &str) -> bool {
+    let verdict = passes_at(compiled, Release::Current, visitor);
+    assert_eq!(passes_at(compiled, Release::Older, visitor), verdict, "{visitor} at an older ingress");
+    verdict
+}
+
 /// Returns true if the policies and filters of the ingress let a visitor pass, who is written as `http HOST/PATH`,
 /// `tls NAME` or `tcp PORT`.
-fn passes(compiled: &Compiled, visitor: &str) -> bool {
+fn passes_at(compiled: &Compiled, release: Release, visitor: &str) -> bool {
     let labels = &own_labels("ingressgateway");
     let (kind, name) = visitor.split_once(' ').unwrap();
     let (authority, target) = name.find('/').map_or((name, "/"), |slash| name.split_at(slash));
@@ -57,11 +101,8 @@ fn passes(compiled: &Compiled, visitor: &str) -> bool {
         "tls" => authorization::Call { port: 8443, sni: Some(name), ..Default::default() },
         _ => authorization::Call { port: name.parse().unwrap(), ..Default::default() },
     };
-    let resources = compiled.resources.values().filter_map(|resource| match &**resource {
-        Resource::Security(security) => Some(&**security),
-        _ => None,
-    });
-    let applied = Applied::new(resources, source.namespace, labels);
+    let gateway = gateway_at(compiled, call.port, split_authority(authority).0).filter(|_| release == Release::Current);
+    let applied = selected(compiled, release, gateway.as_deref());
     let domains =
         TrustDomains { mesh: "mesh.local".parse().unwrap(), cluster: "east".parse().unwrap(), aliases: vec![] };
     let is_allowed = Engine::new(applied.authorization(Some(call.port)), domains).decide(&call).verdict.is_allowed();
@@ -73,13 +114,15 @@ fn passes(compiled: &Compiled, visitor: &str) -> bool {
         target_port: 8080,
         caller: None,
         client: None,
-        gateway: None,
+        gateway: gateway.as_deref(),
     };
     let request = filter::Call { head, arrival, route: RouteId::default() };
-    let is_filtered = match compiled.resources.get(&*Filters::key(None)).map(AsRef::as_ref) {
-        Some(Resource::Filters(all)) => kind == "http" && all.current().any(|one| request.meets(&one.conditions)),
-        _ => false,
+    let filters: Vec<_> = match compiled.resources.get(&*Filters::key(None)).map(AsRef::as_ref) {
+        Some(Resource::Filters(all)) if release == Release::Current => all.current().collect(),
+        Some(Resource::Filters(all)) => all.filters.iter().filter(|filter| !filter.is_fallback).collect(),
+        _ => vec![],
     };
+    let is_filtered = kind == "http" && filters.iter().any(|filter| request.meets(&filter.conditions));
     is_allowed && !is_filtered
 }
 
@@ -138,7 +181,7 @@ fn an_allow_policy_grants_nothing_at_other_gateways_and_opens_nothing_that_the_m
 }
 
 #[test]
-fn a_listener_without_a_host_has_the_hosts_of_its_routes() {
+fn a_listener_without_a_host_guards_what_it_takes_and_at_an_older_ingress_the_hosts_of_its_routes() {
     let visitors = ["http www.blogs.test", "http a.b.blogs.test", "http www.shop.test", "tcp 5432"];
     for guard in [policy("blogs/a", AT_EDGE), extension("WasmPlugin", "blogs/a", "url: a.wasm")] {
         let mut compilation = Compilation::default();
@@ -152,11 +195,51 @@ fn a_listener_without_a_host_has_the_hosts_of_its_routes() {
             cluster.files.insert("route".into(), file);
             compilation = cluster.compile_next(compilation);
             let compiled = &compilation.compiled;
-            assert_eq!(passing(compiled, visitors), expected, "{hostnames} with {guard}");
-            let is_told = compiled.findings.iter().any(|finding| finding.reason.contains("all hosts on port 80"));
-            assert_eq!(is_told, hostnames.is_empty());
+            let passing_at = |release| visitors.map(|visitor| passes_at(compiled, release, visitor));
+            assert_eq!(passing_at(Release::Older), expected, "{hostnames} with {guard}");
+            assert_eq!(passing_at(Release::Current), [false, false, true, true], "{hostnames} with {guard}");
         }
     }
+}
+
+#[test]
+fn the_rules_for_tokens_are_only_for_their_gateway_and_at_an_older_ingress_for_all() {
+    let tokens = object("RequestAuthentication", "blogs/a", &format!("{AT_EDGE}, jwtRules: [{{issuer: 'https://a'}}]"));
+    let compiled = Cluster::new("east", &[&team("blogs", 3306), &team("shop", 5432), &tokens], &[]).compile();
+    let rules = |release, host| {
+        selected(&compiled, release, gateway_at(&compiled, 8080, host).as_deref()).jwt_rules(Some(8080)).count()
+    };
+    let hosts = ["www.blogs.test", "www.shop.test"];
+    assert_eq!(hosts.map(|host| rules(Release::Current, host)), [1, 0]);
+    assert_eq!(hosts.map(|host| rules(Release::Older, host)), [1, 1]);
+}
+
+#[test]
+fn a_guard_of_a_root_namespace_is_for_all_gateways() {
+    for guard in [policy("istio-system/a", AT_EDGE), extension("WasmPlugin", "istio-system/a", "url: a.wasm")] {
+        let compiled = with_guard(&team("istio-system", 3306), &guard).compile();
+        assert!(!passes(&compiled, "http www.shop.test"), "{guard}");
+    }
+}
+
+#[test]
+fn the_table_of_policies_lists_each_gateway_that_has_any() {
+    let compiled = with_guard(&team("blogs", 3306), &policy("blogs/a", AT_EDGE)).compile();
+    let labels = own_labels("ingressgateway");
+    let proxy =
+        Proxy { namespace: "isthmus-system".into(), labels, ingress_ports: Some([].into()), ..Proxy::default() };
+    let rows = explain::policies(&ProxyView::new(proxy, compiled.resources.values().cloned()));
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| row.action)), ["STAGE", "ALLOW", "DENY", "STAGE", "ALLOW"]);
+    assert!(rows[0].detail.ends_with("blogs/edge"));
+}
+
+#[test]
+fn a_proxy_of_wire_version_2_gets_one_form_of_a_filter() {
+    let compiled = with_guard(&team("blogs", 3306), &extension("WasmPlugin", "blogs/a", "url: a.wasm")).compile();
+    let Resource::Filters(all) = &*compiled.resources[&*Filters::key(None)] else { panic!() };
+    let [denial] = SplitFilters::from(all).filters.try_into().unwrap();
+    let has = |property| denial.conditions.iter().any(|condition| condition.property == property);
+    assert!(has(Property::Host) && !has(Property::Gateway));
 }
 
 #[test]
@@ -169,7 +252,10 @@ fn too_many_policies_close_only_the_gateway_of_the_namespace_with_the_most() {
         Vec::from_iter(policies.chain([gateway(namespace, &listener)])).join("---\n")
     };
     let denies_all = |compiled: &Compiled| compiled.findings.iter().any(|finding| finding.kind == Kind::DeniesAll);
-    assert!(!denies_all(&compiled(&[&with_policies("blogs", 25)])));
+    let fitting = compiled(&[&with_policies("blogs", 25), &team("shop", 5432)]);
+    assert!(!denies_all(&fitting) && passes_at(&fitting, Release::Current, "http www.blogs.test"));
+    // The second form does not fit beside the first.
+    assert!(!passes_at(&fitting, Release::Older, "http www.blogs.test") && passes(&fitting, "http www.shop.test"));
 
     let compiled = compiled(&[&with_policies("blogs", 25), &with_policies("shop", 10)]);
     assert!(denies_all(&compiled));
