@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use isthmus_interfaces::{Break, RELEASED, breaks, check, list};
+use isthmus_interfaces::{ADDITIONS, Break, RELEASED, breaks, check, list};
 
 const USAGE: &str = "usage: cargo run -p isthmus-interfaces --example interface -- COMMAND
   list CHECKOUT     Print the interface
@@ -35,6 +35,10 @@ fn main() -> Result<()> {
                 RELEASED,
                 format!("# Release {version}. Only recording a release changes this file.\n{current}"),
             )?;
+            // The additions are released now, so only the comments of their list stay.
+            let additions = fs::read_to_string(ADDITIONS)?;
+            let comments: String = additions.split_inclusive('\n').filter(|line| line.starts_with('#')).collect();
+            fs::write(ADDITIONS, comments)?;
         }
         _ => bail!(USAGE),
     }

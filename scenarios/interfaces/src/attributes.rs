@@ -17,6 +17,10 @@ pub(crate) fn arguments(attributes: &[Attribute], name: &str) -> Vec<Meta> {
     named.flat_map(|attribute| nested(&attribute.meta)).collect()
 }
 
+pub(crate) fn is_hidden(attributes: &[Attribute]) -> bool {
+    arguments(attributes, "doc").iter().any(|argument| argument.path().is_ident("hidden"))
+}
+
 /// Returns true if a build for Linux without tests contains the item.
 pub(crate) fn is_built(attributes: &[Attribute]) -> bool {
     arguments(attributes, "cfg").iter().all(holds)

@@ -7,7 +7,7 @@ use std::{
 
 use crate::interface::{Entry, Interface, Members, UNEXPORTED, replace_paths, unexported_name};
 
-/// A change that stops a program from compiling. It prints as the item, the cause and the remedy.
+/// A change that stops a program from compiling, or that would bind later releases. It prints as the item, the cause and the remedy.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Break {
@@ -34,18 +34,35 @@ pub enum Cause {
     Required,
     /// A new type is exhaustive, so its next field or variant would be a break.
     CannotGrow,
+    /// A component has a new public item without a stated reason.
+    NewInComponent,
+    /// A new signature has a type of a library that often changes, without a stated reason.
+    LibraryType,
+    /// The list of additions names something that needs no reason.
+    NeedlessReason,
+}
+
+impl Break {
+    pub(crate) fn new(item: &str, cause: Cause, detail: impl Into<String>) -> Self {
+        Self { item: item.to_owned(), cause, detail: detail.into() }
+    }
 }
 
 impl fmt::Display for Break {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let remedy = match self.cause {
             Cause::Lost => "Keep it. After a move or a rename, leave a `pub use` or a forwarding function",
-            Cause::Changed => "Keep the released form, and offer the new form under a new name",
+            Cause::Changed => "Keep the released form in `compat`, and give the current form another name",
             Cause::Grown | Cause::NoLongerExhaustive => {
-                "Literals and matches stop compiling. Put the data into a new type (CONTRIBUTING.md, Compatibility)"
+                "Literals and matches stop compiling. Give the type a successor (CONTRIBUTING.md, Compatibility)"
             }
             Cause::Required => "Give the item a default, or put it into a new trait",
             Cause::CannotGrow => "Add #[non_exhaustive] or a private field, or make the type pub(crate)",
+            Cause::NewInComponent | Cause::LibraryType => {
+                "Make it private, or move it to a hidden module `internal`. If users need it, say why in \
+                 scenarios/interfaces/released/additions.txt"
+            }
+            Cause::NeedlessReason => "Remove its line from scenarios/interfaces/released/additions.txt",
         };
         write!(f, "{}: {}. {remedy}.", self.item, self.detail)
     }
@@ -96,7 +113,7 @@ pub fn breaks(released: &Interface, restored: &[&str], current: &Interface) -> V
 fn names(interface: &Interface) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
     for (name, entry) in &interface.items {
-        for path in entry.other_paths.iter().chain([name]) {
+        for path in entry.paths(name) {
             names.insert(path.clone(), name.clone());
             // The release may not have exported this type yet.
             names.entry(unexported_name(path)).or_insert_with(|| name.clone());
@@ -107,11 +124,11 @@ fn names(interface: &Interface) -> BTreeMap<String, String> {
 
 impl Comparison {
     fn report(&mut self, item: &str, cause: Cause, detail: impl Into<String>) {
-        self.found.push(Break { item: item.to_owned(), cause, detail: detail.into() });
+        self.found.push(Break::new(item, cause, detail));
     }
 
     fn paths(&mut self, name: &String, old: &Entry, current: &Interface) {
-        let paths = || [name].into_iter().chain(&old.other_paths).filter(|path| !path.contains(UNEXPORTED));
+        let paths = || old.paths(name).filter(|path| !path.contains(UNEXPORTED));
         let survivor = paths().find_map(|path| self.names.get(path)).cloned();
         for path in paths() {
             let Some(target) = self.names.get(path) else {

@@ -40,13 +40,20 @@ pub(crate) struct Entry {
     pub members: Members,
 }
 
+impl Entry {
+    /// Returns all paths of the entry that is listed as `name`.
+    pub fn paths<'a>(&'a self, name: &'a String) -> impl Iterator<Item = &'a String> {
+        [name].into_iter().chain(&self.other_paths)
+    }
+}
+
 impl Interface {
     /// Returns all public paths, including those of methods and associated constants.
     #[must_use]
     pub fn paths(&self) -> BTreeSet<String> {
         let mut paths = BTreeSet::new();
         for (name, entry) in self.items.iter().filter(|(name, _)| !name.contains(UNEXPORTED)) {
-            for path in entry.other_paths.iter().chain([name]) {
+            for path in entry.paths(name) {
                 let associated = entry.members.keys().filter_map(|member| member.strip_prefix("item "));
                 paths.extend(associated.map(|member| format!("{path}::{member}")));
                 paths.insert(path.clone());

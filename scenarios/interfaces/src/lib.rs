@@ -6,7 +6,11 @@
 //! - a changed type or signature, even if the new form accepts more;
 //! - a new field, a new variant or `#[non_exhaustive]` on a released exhaustive type;
 //! - a new required item of a trait;
-//! - a new public struct or enum that could not grow.
+//! - a new public struct or enum that could not grow;
+//! - a new public item of a component, or a new signature with a type of a library that often changes, unless
+//!   `released/additions.txt` gives a reason.
+//!
+//! A hidden module `internal` is not part of the interface. Every other hidden item is.
 //!
 //! It does not run the compiler, so it misses:
 //!
@@ -23,8 +27,9 @@
 //! | Follow imports and re-exports | `tree` |
 //! | Describe each public item | `listing`, `members`, `signature` |
 //! | Write and read the list | `interface` |
-//! | Compare two lists | `breaks` |
+//! | Compare two lists | `breaks`, `additions` |
 
+mod additions;
 mod attributes;
 mod breaks;
 mod interface;
@@ -39,6 +44,7 @@ mod tree;
 use std::path::Path;
 
 pub use self::{
+    additions::unexplained_additions,
     breaks::{Break, Cause, breaks},
     interface::Interface,
     listing::list,
@@ -47,14 +53,18 @@ pub use self::{
 /// The list of the last release, relative to the root of the checkout.
 pub const RELEASED: &str = "scenarios/interfaces/released/interface.txt";
 
+/// The reasons for what was added since the last release, relative to the root of the checkout.
+pub const ADDITIONS: &str = "scenarios/interfaces/released/additions.txt";
+
 /// The paths of earlier releases that the last release lacked, and that are offered again.
 const RESTORED: &str = "scenarios/interfaces/released/restored-paths.txt";
 
 /// Compares `current` with the lists that are committed in the checkout at `root`.
 pub fn check(root: &Path, current: &Interface) -> anyhow::Result<Vec<Break>> {
-    // The list of 0.4.0 has the macro `anyhow` in the paths of that crate's types, wherever a module imported the macro.
-    let released = sources::read_text(&root.join(RELEASED))?.replace("anyhow::anyhow::", "anyhow::").parse()?;
+    let released = sources::read_text(&root.join(RELEASED))?.parse()?;
     let restored = sources::read_text(&root.join(RESTORED))?;
     let restored: Vec<&str> = restored.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    Ok(breaks(&released, &restored, current))
+    let mut found = breaks(&released, &restored, current);
+    found.extend(unexplained_additions(&released, current, &sources::read_text(&root.join(ADDITIONS))?)?);
+    Ok(found)
 }

@@ -10,12 +10,15 @@ use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 use syn::{Item, ItemMacro, ItemMod, LitStr, UseTree};
 
 use crate::{
-    attributes::{self, has, is_built, is_public},
+    attributes::{self, has, is_built, is_hidden, is_public},
     interface::crate_of,
     macros::Macros,
     protobuf,
     tree::{Definition, Import, Module, Tree},
 };
+
+/// What a module of this name hides from the documentation serves the other crates of Isthmus, and is not offered.
+const INTERNAL: &str = "internal";
 
 #[derive(Clone)]
 struct Place {
@@ -24,6 +27,12 @@ struct Place {
     folder: PathBuf,
     /// The folder with the crate's manifest.
     package: PathBuf,
+}
+
+impl Place {
+    fn is_internal(&self) -> bool {
+        self.module.split("::").any(|name| name == INTERNAL)
+    }
 }
 
 #[derive(Default)]
@@ -134,6 +143,8 @@ impl Reader {
             match item {
                 Item::Mod(child) => self.child(place, child)?,
                 Item::Macro(item) => self.macro_item(place, item),
+                // Methods have no path through their module, so their block has to be hidden itself.
+                Item::Impl(block) if place.is_internal() && is_hidden(&block.attrs) => {}
                 Item::Impl(block) => self.module(&place.module).impls.push(block),
                 Item::Use(item) => {
                     let root = item.leading_colon.iter().map(|_| String::new()).collect();
@@ -169,7 +180,8 @@ impl Reader {
             package: parent.package.clone(),
         };
         ensure!(!has(&child.attrs, "path"), "{} has #[path], which is not followed; move its file", place.module);
-        self.module(&parent.module).names.insert(name, is_public(&child.vis));
+        let is_internal = name == INTERNAL && is_hidden(&child.attrs);
+        self.module(&parent.module).names.insert(name, is_public(&child.vis) && !is_internal);
         let inner_file = place.folder.join("mod.rs");
         match child.content {
             Some((_, items)) => self.items(&place, items),
