@@ -49,6 +49,12 @@ pub(super) fn as_selectors<'a>(
                 findings.push(located.finding(Kind::Unsupported, field, reason.into()));
             }
             Ok(name) => {
+                // The selector stays, because a file that is only analysed may be meant for Kubernetes.
+                if !located.is_from_api_server() {
+                    let reason = "without Kubernetes, all Gateways share one ingress, which does not follow this target; \
+                                  there, select the ingress with an object in its namespace";
+                    findings.push(located.finding(Kind::Unsupported, field, reason.into()).advice());
+                }
                 let selector = WorkloadSelector { match_labels: [(GATEWAY_NAME_LABEL.into(), name.into())].into() };
                 specs.push(Cow::Owned(TelemetrySpec {
                     selector,

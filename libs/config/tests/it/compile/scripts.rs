@@ -294,6 +294,17 @@ fn without_kubernetes_the_guard_of_a_gateway_runs_at_the_shared_ingress() {
 }
 
 #[test]
+fn without_kubernetes_a_script_of_a_gateway_that_is_no_guard_is_reported() {
+    let spec = "spec: {gatewayClassName: istio, listeners: [{name: http, port: 80, protocol: HTTP}]}";
+    let target = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]";
+    let files = [&*extension("shop/a", target, LOGGING), &yaml("ApiGateway shop/edge", "", spec)];
+    let mut cluster = Cluster::new("east", &files, &[]);
+    assert_eq!(finding_fields(&cluster.compile()), [(Kind::Unsupported, "spec.targetRefs[0]")]);
+    cluster.move_to_api_server("00.yaml");
+    assert_eq!(finding_fields(&cluster.compile()), []);
+}
+
+#[test]
 fn annotations_raise_the_limits_within_bounds() {
     let annotated = |time: &str, body: &str| {
         let metadata =

@@ -134,6 +134,9 @@ fn an_object_with_a_target_is_for_the_pods_of_that_gateway_alone() {
     let label = "gateway.networking.k8s.io/gateway-name";
     let pods = [(label, "edge"), (label, "other"), ("app", "edge")];
     assert_eq!(pods.map(|(name, value)| telemetry.specs_for(&[(name.into(), value.into())].into()).count()), [1, 0, 0]);
+
+    // The Gateway of a file has no such pods.
+    assert!(finding_fields(&cluster.compile()).contains(&(Kind::Unsupported, "spec.targetRefs[1]")));
 }
 
 #[test]
