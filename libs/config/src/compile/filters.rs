@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use isthmus_mesh::model::{Resource, filter::Filters};
 
-use self::candidate::{Candidate, MAX_BYTES, MAX_SHARED_BYTES};
+use self::candidate::Candidate;
 use super::{
     finding::Kind,
     inputs::{located::Located, mesh_config::mesh_config, root_namespaces::RootNamespaces},
@@ -27,6 +27,12 @@ use super::{
     shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::{Body, guard::consequence};
+
+/// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
+const MAX_BYTES: usize = 512 * 1024;
+/// Bytes of the guards that all namespaces have for the shared ingress. No namespace can use more than twice
+/// [`MAX_BYTES`] of it.
+const MAX_SHARED_BYTES: usize = 8 << 20;
 
 pub(super) fn compile(sources: &SharedSources<'_>, output: &mut SharedOutput) {
     let config = mesh_config(sources.objects, &mut vec![]).unwrap_or(&sources.local_cluster.mesh_config);

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{internal::fair_share, json_size::json_size, model::filter::Filter};
 
-use super::{at_ingress::AtIngress, envoy_filter, process_access, rate_limit, scripts, traffic_extension};
+use super::{
+    MAX_BYTES, MAX_SHARED_BYTES, at_ingress::AtIngress, envoy_filter, process_access, rate_limit, scripts,
+    traffic_extension,
+};
 use crate::{
     compile::{
         finding::Finding,
@@ -14,12 +17,6 @@ use crate::{
     },
     resource::Body,
 };
-
-/// Bytes of the compiled filters of a namespace. Its proxies get them in one message.
-pub(super) const MAX_BYTES: usize = 512 * 1024;
-/// Bytes of the guards that all namespaces have for the shared ingress. No namespace can use more than twice
-/// [`MAX_BYTES`] of it.
-pub(super) const MAX_SHARED_BYTES: usize = 8 << 20;
 
 /// The size of one form of some filters, and the filters in all forms. The error has the field and the reason for which
 /// their object is refused.
