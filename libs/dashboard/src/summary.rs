@@ -13,6 +13,7 @@ mod declines;
 mod dependencies;
 mod encoded_catalog;
 mod incident;
+mod ingress_parts;
 mod inventory;
 mod part;
 mod public_dns;
@@ -49,6 +50,12 @@ pub(crate) use self::{
     catalog_reader::CatalogReader,
     incident::{Incident, IncidentKind},
 };
+
+/// What only the other crates of Isthmus need.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::ingress_parts::IngressParts;
+}
 
 /// No encoded summary is larger.
 pub const MAX_SIZE: usize = Status::MAX_SIZE
