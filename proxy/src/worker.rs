@@ -2,7 +2,6 @@
 //! workload, and a node proxy one for each pod.
 
 pub(crate) mod admissions;
-pub(crate) mod close_reason;
 pub(crate) mod connections;
 pub(crate) mod faults;
 pub(crate) mod filters;

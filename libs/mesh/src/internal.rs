@@ -1,3 +1,4 @@
 //! What only the other crates of the workspace use. Any release may change it.
 
+pub mod close_reason;
 pub mod fair_share;

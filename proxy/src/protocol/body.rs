@@ -24,12 +24,10 @@ use isthmus_http::{
     Body, Exchange, Headers,
     body::{Frame, Length, Polled, Stream},
 };
+use isthmus_mesh::internal::close_reason::CloseReason;
 
 use self::{messages::Messages, on_end::OnEnd};
-use crate::{
-    telemetry::{Counter, GrpcStatus},
-    worker::close_reason::CloseReason,
-};
+use crate::telemetry::{Counter, GrpcStatus};
 
 /// What passed of a body.
 #[derive(Default)]
@@ -92,7 +90,7 @@ impl<F: FnOnce(BodyStats)> Stream for Watched<F> {
             Poll::Ready(Some(Err(error))) => {
                 stats.is_broken = !error.is_reset();
                 stats.is_cut_off = !error.is_caused_by_client();
-                stats.close_reason = CloseReason::of_body_error(&error.to_string()).filter(|_| !stats.is_cut_off);
+                stats.close_reason = error.typed_cause().copied();
                 self.finish(false);
             }
             Poll::Ready(None) => self.finish(true),

@@ -5,14 +5,14 @@
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
-use isthmus_mesh::{name::ServiceName, single_active::Access};
+use isthmus_mesh::{internal::close_reason::CloseReason, name::ServiceName, single_active::Access};
 use tokio::time::Instant;
 
 use super::{
     fence,
     open_calls::{OpenCall, Subject, open_calls},
 };
-use crate::worker::{Worker, close_reason::CloseReason};
+use crate::worker::Worker;
 
 /// How long an idle HTTP connection stays. Within this time, the sidecars of other clusters learn of the switchover.
 const IDLE_GRACE: Duration = Duration::from_secs(1);

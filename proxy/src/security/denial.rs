@@ -1,9 +1,9 @@
 //! Why a call may not pass, and the answer to a request that may not.
 
 use isthmus_http::{RequestHead, Response};
-use isthmus_mesh::request::response_flag::ResponseFlag;
+use isthmus_mesh::{internal::close_reason::CloseReason, request::response_flag::ResponseFlag};
 
-use crate::{protocol::local_reply::local_reply, worker::close_reason::CloseReason};
+use crate::protocol::local_reply::local_reply;
 
 /// Envoy's text. It does not tell the client which policy has decided.
 pub(super) const ACCESS_DENIED: &[u8] = b"RBAC: access denied";

@@ -10,6 +10,7 @@ use std::{
 };
 
 use isthmus_http::{Body, Exchange, Request, RequestHead};
+use isthmus_mesh::internal::close_reason::CloseReason;
 
 use super::{
     arrival::Arrival,
@@ -18,7 +19,7 @@ use super::{
 use crate::{
     protocol::response::unknown_peer,
     telemetry::{Record, Reporter, decisions::Decisions, head::Head},
-    worker::{Worker, close_reason::CloseReason, connections::Connection},
+    worker::{Worker, connections::Connection},
 };
 
 /// Time in which calls from another cluster may finish after their service has ceased to be exported there.

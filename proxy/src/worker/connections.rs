@@ -13,13 +13,11 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use isthmus_mesh::name::ServiceName;
+use isthmus_mesh::{internal::close_reason::CloseReason, name::ServiceName};
 use isthmus_wire::feed::ClosedConnections;
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use tokio::sync::Notify;
-
-use super::close_reason::CloseReason;
 
 /// The pairs of a service and a reason in one report to control.
 const MAX_REPORTED: usize = 32;

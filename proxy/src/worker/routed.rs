@@ -15,13 +15,11 @@ use std::{
 
 use isthmus_mesh::{
     failover::connections::{OpenCount, Turn},
+    internal::close_reason::CloseReason,
     name::{ClusterName, HostScope, ServiceName},
 };
 
-use super::{
-    close_reason::CloseReason,
-    connections::{Connection, Connections},
-};
+use super::connections::{Connection, Connections};
 use crate::upstream::endpoint_stats::EndpointStats;
 
 /// A younger connection is a request on its way, which is neither counted nor moved.

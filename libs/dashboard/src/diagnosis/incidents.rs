@@ -2,6 +2,8 @@
 
 use std::{cell::LazyCell, cmp::Reverse, collections::HashSet};
 
+use isthmus_mesh::internal::close_reason::CloseReason;
+
 use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
@@ -133,22 +135,11 @@ fn failing_guard(cluster: &str, incident: &Incident) -> Symptom {
 
 fn reset(incident: &Incident) -> Symptom {
     let Incident { service, reason, count, .. } = incident;
-    let cause = match reason.as_str() {
-        "policy" => "a changed policy denies that",
-        "not_ready" => "a proxy did not know its policies",
-        "plaintext" | "without_tls" => "the server now requires TLS",
-        "untrusted" => "a certificate is no longer trusted",
-        "not_active" => "the cluster is not the active cluster",
-        "not_offered" => "the service is no longer exported to the client",
-        "ruled_out" => "the failover policy rules the cluster out",
-        "moved" => "the traffic has moved",
-        "lost" => "the way to another cluster was lost",
-        _ => "of a reason that this release does not know",
-    };
+    let reason = CloseReason::from_label(reason);
+    let cause = reason.map_or("of a reason that this release does not know", CloseReason::explanation);
     let noun = if *count == 1 { "connection" } else { "connections" };
     let text = format!("the mesh has reset {count} open {noun} to {service}, because {cause}");
     let symptom = Symptom::new(ProblemKind::ConnectionsReset, text)
         .remedy("the clients have to connect again; check those that do not by themselves");
-    // The other resets follow from what an operator has asked for.
-    if matches!(reason.as_str(), "lost" | "not_ready") { symptom } else { symptom.notice() }
+    if reason.is_some_and(CloseReason::is_failure) { symptom } else { symptom.notice() }
 }

@@ -6,7 +6,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use isthmus_mesh::failover::drill::{RequestCounts, has_risen};
+use isthmus_mesh::{
+    failover::drill::{RequestCounts, has_risen},
+    internal::close_reason::CloseReason,
+};
 
 use super::{
     acceptance::{Acceptance, MEMORY_MS},
@@ -77,24 +80,11 @@ struct Streak {
     guard: String,
 }
 
-/// The reasons for which proxies end connections. Any workload may report others, which count as one.
-const RESET_REASONS: [&str; 10] = [
-    "policy",
-    "not_ready",
-    "plaintext",
-    "untrusted",
-    "without_tls",
-    "not_active",
-    "not_offered",
-    "ruled_out",
-    "moved",
-    "lost",
-];
-
 impl Review {
     /// Notes that a proxy has ended open connections to a service.
     pub fn record_reset(&mut self, service: &str, reason: &str, count: u64, now_ms: u64) {
-        let reason = RESET_REASONS.into_iter().find(|known| *known == reason).unwrap_or("other");
+        // Any workload may report unknown reasons, which count as one.
+        let reason = CloseReason::from_label(reason).map_or(OTHER, CloseReason::label);
         let key = Key::new(Topic::Reset(reason), FlowKey { caller: "", service, cluster: "" });
         self.extend(key, RequestCounts { requests: count, failed: count }, now_ms);
     }

@@ -9,7 +9,7 @@ mod zone_review;
 
 use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
 
-use isthmus_mesh::name::ServiceName;
+use isthmus_mesh::{internal::close_reason::CloseReason, name::ServiceName};
 use isthmus_runtime::backoff::Backoff;
 use isthmus_wire::{
     movable::{BREAK_GRACE, Move, Position},
@@ -34,7 +34,7 @@ use crate::{
         path::{CurrentPath, Ends, LastMove, LegPath, PathState, PathWatch},
         pool::remote::RemotePoolKey,
     },
-    worker::{Worker, close_reason::CloseReason},
+    worker::Worker,
 };
 
 /// A lost leg is replaced within the outage timeout and this time after its last sign of life, or the stream is reset. After

@@ -45,7 +45,7 @@ impl Stream for Tracked {
         }
         let Some(open) = &self.open else { return polled };
         if let Poll::Ready(reason) = open.poll_closed(Waiter::Owner, context) {
-            return Poll::Ready(Some(Err(BodyError::abandoned(reason.details()))));
+            return Poll::Ready(Some(Err(BodyError::abandoned_for(reason))));
         }
         if polled.is_ready() {
             open.touch(false);

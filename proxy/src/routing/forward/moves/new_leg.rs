@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use isthmus_http::{ReadAhead, Transport};
-use isthmus_mesh::{model::ConnectionPool, name::ClusterName};
+use isthmus_mesh::{internal::close_reason::CloseReason, model::ConnectionPool, name::ClusterName};
 use isthmus_wire::{
     frame::Kind,
     movable::{Move, Position, StreamKey},
@@ -14,7 +14,7 @@ use tokio::{io::AsyncWriteExt, time::timeout};
 use super::FirstLeg;
 use crate::{
     upstream::{connect::GATEWAY_CONNECT_TIMEOUT, lifetime, path::LegPath, preface::read_frame},
-    worker::{Shared, close_reason::CloseReason},
+    worker::Shared,
 };
 
 /// Limit for the answers of the gateways and the server, beyond [`ANSWER_RTTS`] round trips.

@@ -1,7 +1,9 @@
 //! Why the mesh ends an open connection, stream or request. Metrics, access logs and the diagnosis all name it from here.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum CloseReason {
+/// The reason for which a proxy ends what is open. As an error it shows its [details](CloseReason::details).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{}", self.details())]
+pub enum CloseReason {
     /// A changed security policy denies it.
     Policy,
     /// The proxy does not know its policies.
@@ -25,8 +27,26 @@ pub(crate) enum CloseReason {
 }
 
 impl CloseReason {
+    const ALL: [Self; 10] = [
+        Self::Policy,
+        Self::NotReady,
+        Self::Plaintext,
+        Self::Untrusted,
+        Self::WithoutTls,
+        Self::NotActive,
+        Self::NotOffered,
+        Self::RuledOut,
+        Self::Moved,
+        Self::Lost,
+    ];
+
+    /// Reads a [label](CloseReason::label). Returns `None` for that of a later release.
+    pub fn from_label(label: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|reason| reason.label() == label)
+    }
+
     /// Returns the label `reason` in metrics and in reports to control.
-    pub(crate) fn label(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Policy => "policy",
             Self::NotReady => "not_ready",
@@ -42,7 +62,7 @@ impl CloseReason {
     }
 
     /// Returns the details in the access log.
-    pub(crate) fn details(self) -> &'static str {
+    pub fn details(self) -> &'static str {
         match self {
             Self::Policy => "rbac_access_denied",
             Self::NotReady => "policies_not_known_yet",
@@ -57,8 +77,23 @@ impl CloseReason {
         }
     }
 
-    /// Returns the reason for which the client's proxy has broken a body with this error, if it has.
-    pub(crate) fn of_body_error(error: &str) -> Option<Self> {
-        [Self::RuledOut, Self::Moved].into_iter().find(|reason| reason.details() == error)
+    /// Returns what follows "because" in the diagnosis.
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Self::Policy => "a changed policy denies that",
+            Self::NotReady => "a proxy did not know its policies",
+            Self::Plaintext | Self::WithoutTls => "the server now requires TLS",
+            Self::Untrusted => "a certificate is no longer trusted",
+            Self::NotActive => "the cluster is not the active cluster",
+            Self::NotOffered => "the service is no longer exported to the client",
+            Self::RuledOut => "the failover policy rules the cluster out",
+            Self::Moved => "the traffic has moved",
+            Self::Lost => "the way to another cluster was lost",
+        }
+    }
+
+    /// Returns true if something has failed. The other reasons follow from what an operator has asked for.
+    pub fn is_failure(self) -> bool {
+        matches!(self, Self::NotReady | Self::Lost)
     }
 }
