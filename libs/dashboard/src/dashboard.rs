@@ -16,17 +16,15 @@ use isthmus_mesh::name::ClusterName;
 use self::baseline::Baseline;
 use crate::{
     api::{Event, Service},
-    assessment::Assessment,
-    budgets::Budgets,
-    declines::DeclineTracker,
-    diagnosis::{Diagnosis, News},
-    events::{authors, changes, conditions, rollouts::Rollouts},
-    journal::Journal,
-    rates::Rates,
-    series::{self, Record, Recorder, Series},
-    state::{Membership, Received, State},
+    diagnosis::{Diagnosis, News, assessment::Assessment},
+    history::{
+        events::{authors, changes, conditions, rollouts::Rollouts},
+        journal::Journal,
+        series::{self, Record, Recorder, Series},
+    },
+    pages::clusters::west_to_east,
+    state::{Membership, Received, State, budgets::Budgets, declines::DeclineTracker, rates::Rates},
     summary::{Annexes, CatalogReader, Entry, InvalidSummary, RouteState, Summary},
-    views::clusters::west_to_east,
 };
 
 /// The time after a start in which summaries may still be missing. No event of the last run ends in it.

@@ -1,8 +1,9 @@
 //! Names the causes of what is wrong. `isthmus status`, `isthmus check`, drills, the dashboard and the metric behind the
 //! alerts all show this list.
 //!
-//! Each module below derives symptoms from the state. A symptom becomes a problem once it has lasted for its time, so
-//! that a mesh that starts or recovers stays quiet. What several clusters see is one problem.
+//! The `assessment` says which clusters and services are in trouble, and the problems say why. Each module below derives
+//! symptoms from the state. A `symptom` becomes a problem once it has lasted for its time, so that a mesh that starts or
+//! recovers stays quiet. What several clusters see is one problem.
 //!
 //! | module | symptoms |
 //! | --- | --- |
@@ -25,6 +26,7 @@
 
 mod advice;
 mod applications;
+pub(crate) mod assessment;
 mod certificates;
 mod clusters;
 mod fault;
@@ -48,6 +50,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::links::UNKNOWN_ROOT;
 use self::{
+    assessment::Assessment,
     fault::Fault,
     latency::UsualLatencies,
     requests::Requests,
@@ -59,7 +62,6 @@ use crate::{
         Level,
         overview::{Problem, ProblemKind},
     },
-    assessment::Assessment,
     state::State,
 };
 

@@ -1,60 +1,50 @@
-//! What the dashboard shows: the summary of each cluster, and the answers for the whole mesh that follow from them. The
-//! crate is pure: no I/O, and time is an argument. Control collects its inputs and serves its answers.
+//! What the clusters tell each other about themselves, and all that follows from it: the diagnosis, the simulator and the
+//! pages of the dashboard. The crate is pure: it does no I/O, and time is an argument. Control collects its inputs and
+//! serves its answers.
 //!
 //! ```text
-//! summaries ──┐          ┌─► rates ───────► series
-//!             ├─► state ─┤     ▼                      all of them ──► views ──► api
-//! membership ─┘          └─► assessment ──► diagnosis ──► events ──► journal
+//! summary ────┐          ┌─► simulation ─┬─────────────────────────┐
+//!             ├─► state ─┤               ▼                         ├─► pages ──► api
+//! membership ─┘          └─────────► diagnosis ──► history ────────┘
 //! ```
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`api`] | the types of `/api/v1` |
-//! | [`summary`] | what a cluster tells the others, within fixed limits |
-//! | `state`, `rates` | what is known of each cluster; the sum of their requests |
-//! | `declines` | the services whose pods decline requests, over the last windows |
-//! | `assessment` | what is wrong, from what all observers see |
-//! | [`ingress`] | which clusters would take the visitors of a host |
-//! | `zones` | which clusters serve each public name |
-//! | `simulation` | where requests would go without some clusters, and what they would meet there |
-//! | `diagnosis` | why it is wrong |
-//! | [`series`] | the format of past values |
-//! | `budgets` | the burn rates of objectives |
-//! | `events`, `journal` | what counts as an event; the events of a week |
-//! | `views`, `words` | the answers; lists and numbers in their sentences |
-//! | [`Dashboard`] | holds all of this |
+//! | [`summary`] | the protocol between clusters: what each tells the others, within fixed limits |
+//! | `state` | what is known of each cluster, and the sums over all of them |
+//! | `simulation` | the simulator: where requests would go without some clusters, and what they would meet there |
+//! | `diagnosis` | what is wrong, and why |
+//! | `history` | the [`series`] and the events of a week |
+//! | `pages` | the answer for each page and command |
+//! | [`api`] | the types of these answers, which are those of `/api/v1` |
+//! | [`ingress`] | which clusters would take the visitors of a host. The simulator and control both ask that |
+//! | [`Dashboard`] | holds the state, and updates the diagnosis and the history every second |
+//!
+//! `words` and `by_name` have the sentences and the maps that several of these share. The code for the browser is in the
+//! crate's folder `ui`.
 
 pub mod api;
-mod assessment;
-mod budgets;
 mod by_name;
 mod dashboard;
-mod decline_finding;
-mod declines;
 mod diagnosis;
 mod error;
-mod events;
+mod history;
 pub mod ingress;
 #[doc(hidden)]
 pub mod internal;
-mod journal;
-mod rates;
-pub mod series;
+mod pages;
 mod simulation;
 mod state;
 pub mod summary;
-mod views;
 mod words;
-mod zones;
 
 pub use self::{
-    budgets::Budgets,
     dashboard::Dashboard,
     diagnosis::UNKNOWN_ROOT,
     error::Error,
-    journal::Journal,
-    state::{Member, Membership, RunningOperation},
-    views::readiness::Snapshot,
+    history::{journal::Journal, series},
+    pages::readiness::Snapshot,
+    state::{Member, Membership, RunningOperation, budgets::Budgets},
     words::{clip, shares},
 };
 

@@ -1,4 +1,16 @@
 //! What a control plane knows of the mesh: the members, the last summary of each, and the sum of their requests.
+//!
+//! | module | content |
+//! | --- | --- |
+//! | `rates` | the sum of the requests of all clusters |
+//! | `declines` | the services whose pods decline requests, over the last windows |
+//! | `budgets` | the burn rates of objectives |
+//! | `zones` | which clusters serve each public name |
+
+pub(crate) mod budgets;
+pub(crate) mod declines;
+pub(crate) mod rates;
+pub(crate) mod zones;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,11 +26,9 @@ use isthmus_mesh::{
     statement::operation::{Action, Operation},
 };
 
+use self::{budgets::Budgets, declines::finding::Finding, rates::Rates};
 use crate::{
     api::{Federation, Health},
-    budgets::Budgets,
-    decline_finding::Finding,
-    rates::Rates,
     summary::{Annexes, Catalog, CatalogReader, Entry, Incident, Inventory, Peer, Place, Rehearsal, Summary},
 };
 

@@ -54,7 +54,7 @@ pub(crate) use self::{
 /// What only the other crates of Isthmus need.
 #[doc(hidden)]
 pub mod internal {
-    pub use super::ingress_parts::IngressParts;
+    pub use crate::summary::ingress_parts::IngressParts;
 }
 
 /// No encoded summary is larger.

@@ -1,6 +1,10 @@
-//! Lists and numbers in sentences.
+//! Lists, numbers, operations and policies in sentences.
+
+pub(crate) mod policy;
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use isthmus_mesh::statement::operation::Action;
 
 /// The number of names in a list. Further ones are only counted.
 const MAX_NAMES: usize = 3;
@@ -42,6 +46,16 @@ pub fn shares(parts: &BTreeMap<String, f64>) -> Option<String> {
         text.push_str(&format!("{separator} {cluster} {part:.0} %"));
     }
     Some(text)
+}
+
+pub(crate) fn operation_title(action: &Action) -> String {
+    match action {
+        Action::Drain { cluster, .. } => format!("Drain of {cluster}"),
+        Action::DrainZone { cluster, zone } => format!("Drain of zone {zone} of {cluster}"),
+        Action::Evacuate { service, cluster, .. } => format!("Evacuation of {service} from {cluster}"),
+        Action::Pin { service, cluster } => format!("Pin of {service} to {cluster}"),
+        Action::Drill { cluster } => format!("Failover drill of {cluster}"),
+    }
 }
 
 /// Cuts a text to a number of characters, and replaces control characters.

@@ -11,12 +11,12 @@ use crate::{
         overview::{Mesh, Problem},
     },
     error::Error,
-    series::Series,
-    summary::{self, Part},
-    views::{
+    history::series::Series,
+    pages::{
         activities::activities, attention::attention, clusters, costs::costs, graph, policies::policies, programs,
         public_dns::public_zones, readiness::Snapshot, services, simulation, situation::situation, trust::trust,
     },
+    summary::{self, Part},
     words::clip,
 };
 

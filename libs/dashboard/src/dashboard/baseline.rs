@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::rates::Rates;
+use crate::state::rates::Rates;
 
 /// A failure is noticed seconds after it began, so the baseline is this many steps old.
 const STEPS_BACK: usize = 3;

@@ -6,7 +6,7 @@
 //! - A service whose own calls fail is not blamed.
 
 use super::fault::Fault;
-use crate::{api::overview::ProblemKind, decline_finding::Finding};
+use crate::{api::overview::ProblemKind, state::declines::finding::Finding};
 
 /// What else is known about the service of a fault.
 pub(super) struct Circumstances<'a> {

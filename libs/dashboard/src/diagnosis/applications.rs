@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     advice::{Circumstances, advice},
+    assessment::has_errors,
     fault::Fault,
     requests::Requests,
     symptom::Symptom,
 };
 use crate::{
     api::overview::ProblemKind,
-    assessment::has_errors,
-    decline_finding::Finding,
-    state::{Route, State},
+    state::{Route, State, declines::finding::Finding},
     summary::Cause,
     words::{list, percent, shares},
 };

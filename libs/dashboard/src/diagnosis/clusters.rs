@@ -1,9 +1,8 @@
 //! What is wrong inside a cluster: its addresses, its disks, its gateways and its federation member.
 
-use super::symptom::Symptom;
+use super::{assessment::Assessment, symptom::Symptom};
 use crate::{
     api::{Health, overview::ProblemKind},
-    assessment::Assessment,
     state::{Member, State},
     summary::{Peer, Status},
     words::list,

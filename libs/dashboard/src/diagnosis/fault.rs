@@ -6,7 +6,7 @@ use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::overview::ProblemKind,
-    decline_finding::{Condition, Finding},
+    state::declines::finding::{Condition, Finding},
 };
 
 pub(super) struct Fault<'a> {

@@ -9,7 +9,10 @@ use super::{
     fault::Fault,
     requests::{ByClient, Requests, SLOW_ABOVE_MS},
 };
-use crate::{api::overview::ProblemKind, rates::Rate, state::State};
+use crate::{
+    api::overview::ProblemKind,
+    state::{State, rates::Rate},
+};
 
 /// A median is slow at this multiple of the one that it is compared with.
 const SLOW_FACTOR: f64 = 4.0;

@@ -12,9 +12,11 @@ use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
     ingress,
-    state::State,
+    state::{
+        State,
+        zones::{Service, Silence, Zone, zones},
+    },
     words::list,
-    zones::{Service, Silence, Zone, zones},
 };
 
 /// After a start, control needs some seconds to hear its ingresses and the other clusters.

@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
 
-use super::{fault::Fault, links::may_harm_requests};
+use super::{assessment::has_errors, fault::Fault, links::may_harm_requests};
 use crate::{
     api::overview::ProblemKind,
-    assessment::has_errors,
-    rates::Rate,
-    state::State,
+    state::{State, rates::Rate},
     summary::{Counts, OTHER},
     words::percent,
 };

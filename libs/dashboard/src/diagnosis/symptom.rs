@@ -5,7 +5,7 @@ use crate::{
         Level,
         overview::{Problem, ProblemKind},
     },
-    decline_finding::Finding,
+    state::declines::finding::Finding,
     words::clip,
 };
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     api::{ReadinessFinding, ReadinessState},
-    rates::round,
+    state::rates::round,
     summary::Entry,
     words::{list, percent},
 };

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     api::{ReadinessFinding, ReadinessState},
-    rates::round,
+    state::rates::round,
 };
 
 struct Circumstances<'a, 'b> {

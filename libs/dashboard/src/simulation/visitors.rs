@@ -20,7 +20,7 @@ use crate::{
         self, Takeover,
         rules::{Gap, gaps},
     },
-    rates::round,
+    state::rates::round,
     words::{clip, list},
 };
 

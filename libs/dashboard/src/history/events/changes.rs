@@ -9,7 +9,7 @@ use crate::{
     api::{Event, EventKind, Federation, Policy},
     state::Member,
     summary::Config,
-    views::policies,
+    words::policy::describe,
 };
 
 /// Returns the policies of a cluster that were created, edited or deleted. Those that need an author join `edits`.
@@ -35,7 +35,7 @@ pub(crate) fn policy_edits(
         let (key, event) = match before.remove(&[&policy.namespace, &policy.name]) {
             None => event(policy, "created", policy.created_ms, String::new()),
             Some(old) if old.spec != policy.spec => {
-                let why = differences([old, policy].map(|policy| policies::describe(cluster, policy)));
+                let why = differences([old, policy].map(|policy| describe(cluster, policy)));
                 event(policy, "edited", now_ms, why)
             }
             Some(_) => continue,

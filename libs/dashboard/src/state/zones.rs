@@ -8,7 +8,7 @@ use isthmus_mesh::{
     public_host::Obstacle,
 };
 
-use crate::state::State;
+use super::State;
 
 /// The zones that are shown. Each cluster serves at most one.
 const MAX_ZONES: usize = 16;

@@ -8,9 +8,7 @@ use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::{Health, LinkState, ServiceState},
-    decline_finding::Finding,
-    rates::Rate,
-    state::{Route, State},
+    state::{Route, State, declines::finding::Finding, rates::Rate},
     summary::{Peer, RouteState},
     words::{list, percent},
 };

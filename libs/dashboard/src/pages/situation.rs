@@ -9,8 +9,11 @@ use crate::{
         Activity, ActivityKind, Health, Level, ServiceState,
         overview::{Problem, ProblemKind, Situation},
     },
-    assessment::{Assessment, Trouble},
-    diagnosis::{Diagnosis, programs},
+    diagnosis::{
+        Diagnosis,
+        assessment::{Assessment, Trouble},
+        programs,
+    },
     state::State,
     summary::RouteState,
     words::{list, percent, subject},

@@ -14,9 +14,11 @@ use crate::{
         SimulationPage,
     },
     error::Error,
-    rates::{capacity, round},
     simulation::{self, Assumptions, MIN_CHANGE, Model, Outcome},
-    state::State,
+    state::{
+        State,
+        rates::{capacity, round},
+    },
 };
 
 /// The requests a second that each service would get, by cluster.

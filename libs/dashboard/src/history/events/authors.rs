@@ -3,7 +3,7 @@
 
 use isthmus_mesh::name::ClusterName;
 
-use crate::{journal::Journal, state::State};
+use crate::{history::journal::Journal, state::State};
 
 /// How long an edit waits for its author. Policies in files and those of older releases have none.
 pub(super) const WAIT_MS: u64 = 60_000;

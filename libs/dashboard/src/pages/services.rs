@@ -6,9 +6,11 @@ use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::{Place, Route, Service, ServiceInCluster, ServiceState},
-    assessment::Assessment,
-    rates::{Load, Rate, round},
-    state::{self, State},
+    diagnosis::assessment::Assessment,
+    state::{
+        self, State,
+        rates::{Load, Rate, round},
+    },
     summary::{self, Cause, Entry, Summary},
 };
 

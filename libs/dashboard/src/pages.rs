@@ -1,4 +1,5 @@
-//! Builds the answers of the API from the state and its assessment.
+//! Builds what each page shows, in the types of [`crate::api`]. The commands print the same answers, and the code in `ui`
+//! draws them in the browser.
 
 pub(crate) mod activities;
 pub(crate) mod attention;

@@ -8,7 +8,7 @@ use isthmus_mesh::name::ClusterName;
 
 use crate::{
     api::{Event, EventKind, Level},
-    journal::Journal,
+    history::journal::Journal,
     summary::{Entry, Summary},
 };
 

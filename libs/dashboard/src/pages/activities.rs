@@ -9,12 +9,11 @@ use isthmus_mesh::{name::ClusterName, statement::operation::Action};
 
 use crate::{
     api::{Activity, ActivityKind, Health, Stuck},
-    assessment::{Assessment, Verdict},
-    journal::Journal,
-    rates::round,
-    state::{Route, RunningOperation, State},
+    diagnosis::assessment::{Assessment, Verdict},
+    history::journal::Journal,
+    state::{Route, RunningOperation, State, rates::round},
     summary::{Cause, RouteState},
-    words::list,
+    words::{list, operation_title},
 };
 
 pub(crate) fn activities(state: &State, assessment: &Assessment, journal: &Journal) -> Vec<Activity> {
@@ -102,16 +101,6 @@ fn failover(state: &State, cluster: &ClusterName, verdict: &Verdict, routes: &[R
     })
 }
 
-pub(crate) fn title(action: &Action) -> String {
-    match action {
-        Action::Drain { cluster, .. } => format!("Drain of {cluster}"),
-        Action::DrainZone { cluster, zone } => format!("Drain of zone {zone} of {cluster}"),
-        Action::Evacuate { service, cluster, .. } => format!("Evacuation of {service} from {cluster}"),
-        Action::Pin { service, cluster } => format!("Pin of {service} to {cluster}"),
-        Action::Drill { cluster } => format!("Failover drill of {cluster}"),
-    }
-}
-
 fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) -> Activity {
     let (operation, action) = (&running.operation, &running.operation.action);
     let (kind, over) = match action {
@@ -135,7 +124,7 @@ fn operation(state: &State, running: &RunningOperation, routes: &[Route<'_>]) ->
     let activity = Activity {
         id: operation.name.clone(),
         kind,
-        title: title(action),
+        title: operation_title(action),
         cluster: action.cluster().to_string(),
         service,
         zone: action.zone().map(str::to_owned),

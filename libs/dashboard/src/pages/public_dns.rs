@@ -4,8 +4,10 @@ use isthmus_mesh::{name::ClusterName, public_dns::FULL_SHARE};
 
 use crate::{
     api::{NameServer, PublicName, PublicNameCluster, PublicNameState, PublicZone},
-    state::State,
-    zones::{Service, Zone, zones},
+    state::{
+        State,
+        zones::{Service, Zone, zones},
+    },
 };
 
 pub(crate) fn public_zones(state: &State) -> Vec<PublicZone> {

@@ -7,10 +7,10 @@ use crate::{
         ConfigState, Event, EventKind, Health, Level, RootRole, ServiceState,
         overview::{Problem, ProblemKind},
     },
-    assessment::{Assessment, Trouble, Verdict},
+    diagnosis::assessment::{Assessment, Trouble, Verdict},
     state::{RunningOperation, State},
     summary::{RouteState, Summary},
-    views::activities,
+    words::operation_title,
 };
 
 /// The number of services that have an event of their own at one time.
@@ -73,7 +73,7 @@ fn service(name: &str, trouble: &Trouble, at_ms: u64) -> Option<(String, Event)>
 }
 
 fn operation(RunningOperation { origin, operation, .. }: &RunningOperation) -> (String, Event) {
-    let text = activities::title(&operation.action);
+    let text = operation_title(&operation.action);
     let event = Event {
         at_ms: operation.created_ms,
         until_ms: None,

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     api::{Crossing, Edge},
     by_name::update,
-    rates::{Rate, round},
-    state::State,
+    state::{
+        State,
+        rates::{Rate, round},
+    },
     summary::OTHER,
 };
 

@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use isthmus_mesh::name::ClusterName;
 
 use crate::{
-    decline_finding::{Condition, Finding},
-    rates::round,
-    state::State,
+    state::{
+        State,
+        declines::finding::{Condition, Finding},
+        rates::round,
+    },
     summary::{Counts, Declines, FlowKey, OTHER},
 };
 

@@ -7,7 +7,7 @@ use isthmus_mesh::hash::fnv1a;
 use prost::Message;
 
 use super::{Resolution, STEPS_PER_SEGMENT};
-use crate::rates::{Load, Rates};
+use crate::state::rates::{Load, Rates};
 
 /// Its last byte is the version of the format.
 const MARKER: &[u8] = b"\xffIS1";

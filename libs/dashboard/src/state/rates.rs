@@ -11,6 +11,8 @@ use crate::{
     summary::{Counts, OTHER, Traffic},
 };
 
+/// The time after which the requests are summed up again.
+pub(crate) const STEP_MS: u64 = 5_000;
 /// The number of services in a sum over time.
 const MAX_SERVICES: usize = 10_000;
 

@@ -14,7 +14,7 @@ use self::record::Point;
 pub use self::record::{MAX_RECORD_SIZE, Record};
 use crate::{
     api::{Range, ServiceSeries, TotalSeries},
-    rates::Rates,
+    state::rates::{Rates, STEP_MS},
 };
 
 /// The number of records in a segment.
@@ -34,7 +34,7 @@ impl Resolution {
     #[must_use]
     pub const fn step_ms(self) -> u64 {
         match self {
-            Self::Fine => 5_000,
+            Self::Fine => STEP_MS,
             Self::Coarse => 300_000,
         }
     }

@@ -9,9 +9,11 @@ use crate::{
         AdminState, Cluster, EndpointCount, Gateway, Health, Link, Observation, ProxyCount, Service, ServiceInCluster,
         Signals, Traffic,
     },
-    assessment::{Assessment, Verdict},
-    rates::{capacity, round},
-    state::{Member, State},
+    diagnosis::assessment::{Assessment, Verdict},
+    state::{
+        Member, State,
+        rates::{capacity, round},
+    },
 };
 
 /// Returns a key that sorts the usual names of cloud regions from west to east.

@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     api::{BurnRate, Objective, ObjectiveKind, ObjectiveState},
-    rates::{Rates, round},
-    series::Resolution,
+    state::rates::{Rates, STEP_MS, round},
     summary::{Entry, Target},
 };
 
@@ -107,7 +106,7 @@ impl Budgets {
         for entry in entries.filter(|entry| !entry.objectives.is_empty()) {
             targets.entry(&entry.service).or_insert(&entry.objectives);
         }
-        let (mut old, seconds) = (std::mem::take(&mut self.histories), Resolution::Fine.step_ms() as f64 / 1000.0);
+        let (mut old, seconds) = (std::mem::take(&mut self.histories), STEP_MS as f64 / 1000.0);
         self.objectives.clear();
         let mut targets: Vec<_> = targets.into_iter().collect();
         fair_share::interleave(&mut targets, |(service, _)| namespace_in(service));
@@ -147,7 +146,7 @@ impl Budgets {
 mod tests {
     use super::*;
     use crate::{
-        rates::{Load, Rate},
+        state::rates::{Load, Rate},
         summary::Counts,
     };
 

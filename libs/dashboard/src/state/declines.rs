@@ -5,13 +5,18 @@
 //! the part of the requests that has moved.
 
 mod episode;
+pub(crate) mod finding;
 
 use std::collections::BTreeMap;
 
 use isthmus_mesh::name::ClusterName;
 
-use self::episode::{Episode, Flow};
-use crate::{decline_finding::Finding, state::State, summary::OTHER};
+use self::{
+    episode::{Episode, Flow},
+    finding::Finding,
+};
+use super::State;
+use crate::summary::OTHER;
 
 /// The number of pairs of a service and a cluster that are followed.
 const MAX_EPISODES: usize = 2000;
