@@ -3,7 +3,11 @@
 use std::path::Path;
 
 use isthmus_mesh::public_dns::Settings;
-use isthmus_runtime::config::{ConfigError, LaterKeys, WithLaterKeys, load_yaml};
+use isthmus_runtime::config::{
+    ConfigError,
+    internal::{ExtraKeys, WithExtraKeys},
+    load_yaml,
+};
 use serde::de::MapAccess;
 
 use super::Config;
@@ -22,11 +26,11 @@ impl Options {
     /// # Errors
     /// [`ConfigError`], with file, line, field and reason.
     pub fn load_with_config(file: &Path) -> Result<(Config, Self), ConfigError> {
-        load_yaml(file).map(|WithLaterKeys { config, options, .. }| (config, options))
+        load_yaml(file).map(|WithExtraKeys { config, options, .. }| (config, options))
     }
 }
 
-impl LaterKeys for Options {
+impl ExtraKeys for Options {
     type Config = Config;
 
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<bool, A::Error> {

@@ -6,7 +6,8 @@
 mod admin;
 mod enrolment;
 mod environment;
-mod later_keys;
+#[doc(hidden)]
+pub mod internal;
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -22,8 +23,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub use self::{
     admin::{AdminSettings, CommandAccess},
     enrolment::{EnrolmentSource, PodEnrolment},
-    later_keys::{LaterKeys, WithLaterKeys},
 };
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::config::{LaterKeys, WithLaterKeys};
 
 /// The largest configuration file that is read, in bytes.
 const MAX_FILE: u64 = 1024 * 1024;

@@ -36,6 +36,7 @@ mod accept;
 pub mod admin;
 pub mod backoff;
 pub mod certificate;
+mod compat;
 pub mod config;
 pub mod disk;
 pub mod drain;

@@ -4,6 +4,8 @@
 //! A *receipt* is an interim response for one hop only. With it a proxy says that it will not hand the request back, so
 //! the proxy before it need not keep the body any longer.
 
+mod internal;
+
 use std::{
     any::Any,
     cell::{Cell, OnceCell, RefCell},
@@ -79,33 +81,9 @@ impl Exchange {
         Self(Rc::new(State { connection: Some(Rc::clone(connection)), ..State::default() }))
     }
 
-    /// Tells that the request came from a proxy, which sends the requests of other clients on the same connection.
-    pub fn mark_connection_shared(&self) {
-        self.0.is_exclusive.set(false);
-    }
-
-    /// Returns true if other clients may use the connection on which the request came, or if it came on none.
-    #[must_use]
-    pub fn is_connection_shared(&self) -> bool {
-        !self.0.is_exclusive.get()
-    }
-
     /// Returns the client's connection, unless it is shared.
     pub(crate) fn own_connection(&self) -> Option<Weak<ClientConnection>> {
         self.0.connection.as_ref().filter(|_| self.0.is_exclusive.get()).map(Rc::downgrade)
-    }
-
-    /// Returns what [`Self::connection_state_or_default`] has made for this or an earlier request of the connection.
-    #[must_use]
-    pub fn connection_state<T: 'static>(&self) -> Option<&T> {
-        self.0.connection.as_ref()?.state.get()?.downcast_ref()
-    }
-
-    /// Returns a value that lasts as long as the client's connection. A connection has one such value, so the program must
-    /// always ask for the same type. `None`: the request came on no connection.
-    #[must_use]
-    pub fn connection_state_or_default<T: Default + 'static>(&self) -> Option<&T> {
-        self.0.connection.as_ref()?.state.get_or_init(|| Box::<T>::default()).downcast_ref()
     }
 
     /// Passes an interim response of the next hop to the client, unless it is a receipt.

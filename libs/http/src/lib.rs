@@ -50,8 +50,13 @@ pub use headers::Headers;
 pub use http::{Method, StatusCode};
 pub use message::{Request, RequestHead, Response, Target, Version};
 pub use read_ahead::ReadAhead;
-pub use reason::describe;
 pub use rewind::Rewind;
 pub use server::serve;
 pub use service::{Http2Options, Refusal, Service, Settings};
 pub use transport::{TlsParameters, Transport};
+
+/// What only the other crates of Isthmus use. It may change.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::reason::describe;
+}

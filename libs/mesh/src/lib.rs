@@ -31,6 +31,7 @@
 
 pub mod changed_text;
 pub mod clusterset_ip;
+mod compat;
 pub mod ending;
 pub mod ext_authz;
 pub mod failover;

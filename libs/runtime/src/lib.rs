@@ -14,6 +14,8 @@
 //! | [`dns`] | the DNS server for service names |
 
 #[cfg(target_os = "linux")]
+mod compat;
+#[cfg(target_os = "linux")]
 pub mod dns;
 #[cfg(target_os = "linux")]
 pub mod feed;

@@ -18,6 +18,7 @@
 
 pub mod certificates;
 pub mod changed_keys;
+mod compat;
 pub mod duration;
 pub mod escape;
 pub mod failover_policy;

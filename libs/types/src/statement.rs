@@ -140,12 +140,6 @@ impl Content {
     pub fn operation_ends(&self) -> Option<&OperationEnds> {
         self.cluster_info()?.operation_ends.as_deref()
     }
-
-    /// Returns true if the statement goes into the Raft log. Heartbeats do not.
-    #[must_use]
-    pub fn is_durable(&self) -> bool {
-        !matches!(self, Self::Heartbeat(_))
-    }
 }
 
 /// The location, gateways and properties of a cluster.

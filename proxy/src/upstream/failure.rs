@@ -1,4 +1,5 @@
-//! Says why a connection has failed, for the client of a request. It adds the errors of TLS to [`isthmus_http::describe`].
+//! Says why a connection has failed, for the client of a request. It adds the errors of TLS to those that
+//! `isthmus_http` describes.
 
 use std::io;
 
@@ -7,7 +8,7 @@ use rustls::{AlertDescription, Error};
 
 /// Returns the reason for an error of a connection, in words that no library has chosen.
 pub(crate) fn describe(error: &io::Error) -> String {
-    of_tls(error).unwrap_or_else(|| isthmus_http::describe(error))
+    of_tls(error).unwrap_or_else(|| isthmus_http::internal::describe(error))
 }
 
 /// Replaces the text of an error of TLS, for the layers above that know nothing of TLS.

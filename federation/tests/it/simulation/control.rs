@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use isthmus_federation::{store::StatementStore, watcher::stream_events};
-use isthmus_types::statement::{Content, Version, lww_map::next_epoch};
+use isthmus_types::statement::{Content, Version};
 use isthmus_wire::federation::{SignedStatement, Snapshot, WatchEvent, watch_event::Event};
 use tokio::sync::mpsc;
 
@@ -50,7 +50,7 @@ impl ControlState {
     /// Starts an epoch as a restarted control does: it publishes the list of keys, then all statements again.
     fn start_epoch(&mut self, member: &Member) {
         let known = member.store.highest_version(member.cluster()).epoch;
-        self.version = Version { epoch: next_epoch([known, self.version.epoch]), number: 0 };
+        self.version = Version { epoch: known.max(self.version.epoch) + 1, number: 0 };
         let old = std::mem::take(&mut self.contents);
         let keys = active_keys(&old);
         self.publish(member, Content::Epoch { keys: keys.clone() });

@@ -1,5 +1,6 @@
 //! Compiles inputs on top of the previous compilation: only the services whose inputs changed are compiled again.
 
+mod internal;
 mod services;
 
 use std::{
@@ -11,7 +12,7 @@ use isthmus_mesh::{
     changed_keys::{changed_keys, is_same},
     clusterset_ip,
     failover_policy::Constraints,
-    model::{Resource, internal::InboundPools},
+    model::Resource,
     name::{ClusterName, Locality, ServiceName},
     statement::{Content, annex::InheritedPolicy},
 };
@@ -112,13 +113,6 @@ impl Compilation {
     #[must_use]
     pub fn accepted_losses(&self) -> AcceptedLosses {
         self.objects.accepted_losses().clone()
-    }
-
-    /// Returns the inbound pools of the Sidecar objects, by the `origin` of their scope. `None`: no object has any.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn inbound_pools(&self) -> Option<&Arc<BTreeMap<String, InboundPools>>> {
-        self.shared_objects.inbound_pools()
     }
 
     /// Returns the files whose findings may differ from those of the previous compilation.

@@ -21,8 +21,8 @@ use super::{
 use crate::{
     Body, Delivery, Exchange, RequestHead, Response, SendError,
     body::{Length, Polled, Stream},
-    describe,
     exchange::Interim,
+    reason::describe,
 };
 
 /// A request of at most this size leaves in one piece. A server that closes without having read it has read nothing.

@@ -15,8 +15,8 @@ use crate::{
     BodyError, Transport,
     batching::{offset_buffer, with_read_buffer},
     body::{Frame, Polled},
-    describe,
     memory::{self, Charge},
+    reason::describe,
 };
 
 /// Bytes that wait to be written before a body is asked for more.

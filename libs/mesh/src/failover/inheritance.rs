@@ -18,8 +18,6 @@ use serde::{Deserialize, Serialize};
 use self::namesakes::{Namesakes, has_same_promises};
 use crate::{
     failover_policy::PublishedPolicy,
-    internal::fair_share,
-    json_size::json_size,
     name::ClusterName,
     statement::{Content, annex::InheritedPolicy, content_index::ContentIndex},
 };
@@ -130,30 +128,6 @@ impl Inheritance {
         }
         self.inherited = without_repetitions(self.inherited.iter().chain(&stored.inherited).cloned());
         self.namesakes.recall(&stored.namesakes);
-    }
-
-    /// Returns every policy of which this cluster has a copy. They are in force while the operators are not known.
-    #[must_use]
-    pub fn all(&self) -> Vec<InheritedPolicy> {
-        without_repetitions(self.held().cloned())
-    }
-
-    /// Leaves out what exceeds a store of about `bytes`. Returns the namespaces that lose anything, which are the largest.
-    pub fn truncate(&mut self, bytes: usize) -> BTreeSet<String> {
-        let of_policies = self.held().map(|one| (one.policy.namespace.as_str(), json_size(one)));
-        // Without its namesakes a policy could be replaced by mistake, so these come first.
-        let sizes: Vec<_> = self.namesakes.sizes().chain(of_policies).collect();
-        let admitted = fair_share::admit(sizes.iter().copied(), bytes);
-        let refused = sizes.iter().zip(&admitted).filter(|(_, is_admitted)| !**is_admitted);
-        let namespaces = refused.map(|((namespace, _), _)| (*namespace).to_owned()).collect();
-        let mut admitted = admitted.into_iter();
-        let mut is_next_admitted = || admitted.next() == Some(true);
-        self.namesakes.retain(&mut is_next_admitted);
-        self.inherited.retain(|_| is_next_admitted());
-        for copies in self.copies.values_mut() {
-            copies.policies.retain(|_| is_next_admitted());
-        }
-        namespaces
     }
 
     fn held(&self) -> impl Iterator<Item = &InheritedPolicy> {

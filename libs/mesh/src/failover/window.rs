@@ -5,9 +5,11 @@
 
 use std::{collections::VecDeque, time::Duration};
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::failover::is_grpc_failure;
 pub use crate::objective::LATENCY_BOUNDS_MS;
 use crate::{
-    ending::Ending,
     failover_policy::{MAX_LATENCY, MAX_WINDOW},
     objective::Indicator,
 };
@@ -22,7 +24,7 @@ pub const LATENCY_BUCKETS: usize = LATENCY_BOUNDS_MS.len() + 1;
 pub struct RequestStats {
     /// Completed requests.
     pub requests: u64,
-    /// Failed requests: without a response, with a 5xx, or with an equivalent gRPC status ([`is_grpc_failure`]).
+    /// Failed requests: without a response, with a 5xx, or with an equivalent gRPC status ([`Ending`](crate::ending::Ending)).
     pub errors: u64,
     /// Attempts that a rate limit rejected. They are not counted as requests, and may have gone to the next tier.
     pub rate_limited: u64,
@@ -35,13 +37,6 @@ pub struct RequestStats {
 pub fn latency_bucket(latency: Duration) -> usize {
     let millis = u64::try_from(latency.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
     LATENCY_BOUNDS_MS.partition_point(|bound| *bound < millis)
-}
-
-/// Returns true if a gRPC status is equivalent to a 5xx (`google/rpc/code.proto`), as in Envoy's outlier detection:
-/// UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS.
-#[must_use]
-pub fn is_grpc_failure(status: &str) -> bool {
-    Ending::of_response(200, status.parse().ok()).is_failure()
 }
 
 impl RequestStats {

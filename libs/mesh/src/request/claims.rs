@@ -66,12 +66,6 @@ impl Claims {
     pub fn principal(&self) -> Option<String> {
         Some([self.text("iss")?, self.text("sub")?].join("/"))
     }
-
-    /// Returns the claims `iss` and `sub`, if the token has both.
-    #[must_use]
-    pub fn issuer_and_subject(&self) -> Option<(&str, &str)> {
-        self.text("iss").zip(self.text("sub"))
-    }
 }
 
 /// Returns the claim with a name in which each dot leads into an object or belongs to a key, as in

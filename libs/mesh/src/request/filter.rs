@@ -54,7 +54,6 @@ pub struct Chain {
     pub steps_need_route: bool,
     /// The filters for whole connections, in their order.
     of_connections: Vec<Filter>,
-    has_scripts: bool,
 }
 
 impl Chain {
@@ -66,7 +65,6 @@ impl Chain {
         filters.sort_by_key(|filter| Reverse(filter.level));
         let formats = Formats::new(filters.iter().filter_map(header_operations));
         let has_authorizers = filters.iter().any(|filter| matches!(filter.action, Action::Authorize(_)));
-        let has_scripts = filters.iter().any(|filter| matches!(filter.action, Action::Script(_)));
         metadata::enable_unreachable_authorizers(&mut filters);
         let steps = order::steps(&filters);
         let has_ordered_steps = filters.iter().any(|filter| order::is_ordered(&filter.action));
@@ -84,14 +82,7 @@ impl Chain {
             needs_gateway,
             steps_need_route,
             of_connections,
-            has_scripts,
         }
-    }
-
-    /// Returns true if one of the filters is a script.
-    #[must_use]
-    pub fn has_scripts(&self) -> bool {
-        self.has_scripts
     }
 
     /// Returns the host and port of a cluster that a patch has added. A namespace's own patch comes last, and counts.

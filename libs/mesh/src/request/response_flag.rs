@@ -1,6 +1,10 @@
 //! The reason why a request failed, as one of Envoy's response flags: whether a retry is safe, and the status for the client
 //! (docs/architecture/decisions.md, 5).
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::request::Blame;
+
 /// Whether a failed request may be sent again to another endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Retryable {
@@ -127,37 +131,10 @@ impl ResponseFlag {
             _ => 503,
         }
     }
-
-    /// Returns who has caused the failure.
-    #[must_use]
-    pub fn blame(self) -> Blame {
-        match self {
-            Self::NoRouteFound | Self::NoClusterFound | Self::DelayInjected | Self::FaultInjected => Blame::Operator,
-            Self::RateLimitServiceError => Blame::Local,
-            Self::DownstreamConnectionTermination
-            | Self::DownstreamProtocolError
-            | Self::RateLimited
-            | Self::UnauthorizedExternalService => Blame::Client,
-            _ => Blame::Upstream,
-        }
-    }
 }
 
 /// Returns true if an HTTP method is safe (RFC 9110, 9.2.1).
 #[must_use]
 pub fn is_safe(method: &str) -> bool {
     matches!(method, "GET" | "HEAD" | "OPTIONS")
-}
-
-/// Who has caused a failure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Blame {
-    /// This process or its host.
-    Local,
-    /// The client.
-    Client,
-    /// The endpoint, or a hop before it.
-    Upstream,
-    /// A resource that an operator wrote.
-    Operator,
 }

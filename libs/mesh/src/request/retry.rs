@@ -125,6 +125,7 @@ pub fn backoff(retries: &Retries, retry: u32, random: f64) -> Duration {
 }
 
 /// The name of [`AttemptEnd`] in release 0.2.0.
+#[doc(hidden)]
 pub use self::AttemptEnd as Ending;
 
 #[cfg(test)]

@@ -2,4 +2,5 @@
 
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
+mod compat;
 mod formats;

@@ -34,11 +34,12 @@ use isthmus_mesh::{
 
 pub use self::hosts::{Fetch, Host, PodHost, PodLookup, Port, Services, Target};
 use self::records::{POD_TTL, SERVICE_TTL};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::dns::DOMAINS;
 
-/// The domains that the mesh answers in a cluster with the default domain.
-pub const DOMAINS: [&str; 2] = [CLUSTERSET_DOMAIN, "svc.cluster.local"];
 /// The domain of the services of the clusterset.
-pub(super) const CLUSTERSET_DOMAIN: &str = "svc.clusterset.local";
+pub(crate) const CLUSTERSET_DOMAIN: &str = "svc.clusterset.local";
 /// The zone that the DNS of a cluster forwards to control.
 pub(super) const CLUSTERSET_ZONE: &str = "clusterset.local";
 /// Found in a name that has a search domain after the name of a service.
@@ -119,12 +120,6 @@ impl HostTable {
 
     /// Adds the hosts of ServiceEntries, which may begin with `*.`. Only their A and AAAA queries are answered, and only
     /// if they have an address.
-    #[must_use]
-    pub fn with_external(self, hosts: impl IntoIterator<Item = (String, Vec<IpAddr>)>) -> Self {
-        self.with_shared_external(Arc::new(hosts.into_iter().collect()))
-    }
-
-    /// As [`Self::with_external`], without a copy.
     #[must_use]
     pub fn with_shared_external(self, external: ExternalAddresses) -> Self {
         Self { external, ..self }

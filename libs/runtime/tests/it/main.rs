@@ -2,6 +2,7 @@
 
 #![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
+mod compat;
 mod feed;
 mod parsers;
 #[allow(dead_code, reason = "the tests of isthmus-base use the rest")]

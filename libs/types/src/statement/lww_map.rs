@@ -10,6 +10,9 @@ use std::{
     sync::Arc,
 };
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::statement::next_epoch;
 use crate::statement::{Content, Version};
 
 /// The result of a write.
@@ -153,13 +156,6 @@ impl LwwMap<Content> {
             content => self.write(&key, version, Write::Value(content)),
         }
     }
-}
-
-/// Returns the epoch for a new writer: one above the highest epoch found on its disk, in its heartbeat and in the
-/// federation.
-#[must_use]
-pub fn next_epoch(epochs: impl IntoIterator<Item = u64>) -> u64 {
-    epochs.into_iter().max().unwrap_or(0).saturating_add(1)
 }
 
 #[cfg(test)]

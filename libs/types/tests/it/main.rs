@@ -2,5 +2,6 @@
 
 #![allow(clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
+mod compat;
 mod formats;
 mod parsers;

@@ -7,7 +7,8 @@ use super::*;
 fn table() -> HostTable {
     let host = Host { target: Target::Addresses(vec![[127, 1, 11, 16].into()]), ports: vec![Port::tcp("http", 9080)] };
     let external = [("*.local".to_owned(), vec![[240, 240, 0, 1].into()]), ("own.local".to_owned(), vec![])];
-    HostTable::new([("reviews.bookinfo.svc.clusterset.local".to_owned(), host)]).with_external(external)
+    HostTable::new([("reviews.bookinfo.svc.clusterset.local".to_owned(), host)])
+        .with_shared_external(Arc::new(external.into()))
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! Keys that a role's file has gained since its `Config` was released. Programs build that type, so it cannot gain fields.
-//! In a file, the keys of both types stand side by side.
+//! Reads a file whose keys belong to two types: a released `Config`, which cannot gain fields, and the extra keys.
+//!
+//! Control reads its file in this way. A role with a `Settings` of private fields, such as the proxy, does not need it.
 
 use std::{fmt, marker::PhantomData};
 
@@ -8,8 +9,8 @@ use serde::{
     de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, Visitor, value::MapAccessDeserializer},
 };
 
-/// The later keys of a configuration.
-pub trait LaterKeys: Default {
+/// The extra keys of a configuration.
+pub trait ExtraKeys: Default {
     /// The released configuration.
     type Config: for<'de> Deserialize<'de>;
 
@@ -28,14 +29,14 @@ pub trait LaterKeys: Default {
 
 /// A file with both kinds of keys. With `#[serde(flatten)]`, unknown keys would be accepted, and errors would lose their lines.
 #[non_exhaustive]
-pub struct WithLaterKeys<K: LaterKeys> {
+pub struct WithExtraKeys<K: ExtraKeys> {
     /// The released keys.
     pub config: K::Config,
-    /// The later keys.
+    /// The extra keys.
     pub options: K,
 }
 
-impl<'de, K: LaterKeys> Deserialize<'de> for WithLaterKeys<K> {
+impl<'de, K: ExtraKeys> Deserialize<'de> for WithExtraKeys<K> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(FileVisitor(PhantomData))
     }
@@ -43,8 +44,8 @@ impl<'de, K: LaterKeys> Deserialize<'de> for WithLaterKeys<K> {
 
 struct FileVisitor<K>(PhantomData<K>);
 
-impl<'de, K: LaterKeys> Visitor<'de> for FileVisitor<K> {
-    type Value = WithLaterKeys<K>;
+impl<'de, K: ExtraKeys> Visitor<'de> for FileVisitor<K> {
+    type Value = WithExtraKeys<K>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("a configuration with keys and values")
@@ -55,17 +56,17 @@ impl<'de, K: LaterKeys> Visitor<'de> for FileVisitor<K> {
         let released = MapAccessDeserializer::new(ReleasedKeys { map, options: &mut options });
         let config = K::Config::deserialize(released)?;
         options.validate(&config).map_err(A::Error::custom)?;
-        Ok(WithLaterKeys { config, options })
+        Ok(WithExtraKeys { config, options })
     }
 }
 
-/// A map from which the later keys are taken as they pass.
+/// A map from which the extra keys are taken as they pass.
 struct ReleasedKeys<'a, A, K> {
     map: A,
     options: &'a mut K,
 }
 
-impl<'de, A: MapAccess<'de>, K: LaterKeys> MapAccess<'de> for ReleasedKeys<'_, A, K> {
+impl<'de, A: MapAccess<'de>, K: ExtraKeys> MapAccess<'de> for ReleasedKeys<'_, A, K> {
     type Error = A::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, A::Error> {
