@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "${0%/*}/../scenarios/python" "$0" "$@"'
 """Measures what one more host costs control and the ingress among few hosts and among many, and the ingress's memory.
 
 Each shape of hosts gets a mesh of one cluster on loopback. The CPU time of an equally long idle period is printed beside
@@ -9,22 +9,21 @@ lists every host and is edited with each change, so its cost is expected to grow
 import argparse
 import http.client
 import http.server
-import json
 import socket
 import ssl
 import subprocess
-import tempfile
+import sys
 import threading
 import time
 from pathlib import Path
-from typing import Any
+
+from scenarios.harness import EAST, Failed, JsonObject, LocalMesh, holds_within, metrics, temporary_mesh
 
 SHAPES = ["virtual-service", "http-route", "service", "gateway", "five-rules", "ingress", "passthrough", "listed"]
 TLS_SHAPES = ["gateway", "ingress", "passthrough"]
 ISTIO = "networking.istio.io/v1"
 GATEWAY_API = "gateway.networking.k8s.io/v1"
 TLS_BACKEND = "backend.example.test"
-METRICS_PORT = 15020
 # The Gateway of Bookinfo has all hosts of port 8080, so other Gateways get other ports.
 PORTS = {"http-route": 8081, "listed": 8081} | dict.fromkeys(TLS_SHAPES, 8443)
 # The hosts of one file, of one namespace and of one server.
@@ -33,14 +32,12 @@ TIMEOUT_SECONDS = 120
 # Lets both processes write a large change to their disks.
 PAUSE_SECONDS = 6
 
-Json = dict[str, Any]
 
-
-def document(api: str, kind: str, namespace: str, name: str, **fields: Json) -> Json:
+def document(api: str, kind: str, namespace: str, name: str, **fields: JsonObject) -> JsonObject:
     return {"apiVersion": api, "kind": kind, "metadata": {"name": name, "namespace": namespace}, **fields}
 
 
-def five_rules(route: Json) -> list[Json]:
+def five_rules(route: JsonObject) -> list[JsonObject]:
     settings = {
         "timeout": "5s",
         "retries": {"attempts": 3, "perTryTimeout": "1s", "retryOn": "5xx"},
@@ -50,18 +47,18 @@ def five_rules(route: Json) -> list[Json]:
     return [{"match": [{"uri": {"prefix": path}}], **route, **settings} for path in paths]
 
 
-def key_pair(folder: Path) -> Json:
+def key_pair(folder: Path) -> JsonObject:
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -keyout key -out crt"
     subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
     return {f"tls.{name}": (folder / name).read_text() for name in ("crt", "key")}
 
 
-def istio_gateway(namespace: str, name: str, servers: list[Json]) -> Json:
+def istio_gateway(namespace: str, name: str, servers: list[JsonObject]) -> JsonObject:
     return document(ISTIO, "Gateway", namespace, name, spec={"selector": {"istio": "ingressgateway"}, "servers": servers})
 
 
-def listing_gateway(count: int) -> Json:
-    servers: list[Json] = []
+def listing_gateway(count: int) -> JsonObject:
+    servers: list[JsonObject] = []
     for first in range(0, count, GROUP):
         hosts = [f"site-{number}.test" for number in range(first, min(count, first + GROUP))]
         servers.append({"port": {"number": PORTS["listed"], "name": f"http-{first}", "protocol": "HTTP"}, "hosts": hosts})
@@ -74,7 +71,7 @@ class Backend(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 
 
-def start_tls_backend(folder: Path, address: str) -> Json:
+def start_tls_backend(folder: Path, address: str) -> JsonObject:
     """Serves HTTPS with the key pair in a folder until the program ends. Returns the ServiceEntry of the server."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(folder / "crt", folder / "key")
@@ -89,13 +86,13 @@ def start_tls_backend(folder: Path, address: str) -> Json:
 class Sites:
     """The hosts of one shape in a running mesh."""
 
-    def __init__(self, state: Path, cluster_number: int, shape: str) -> None:
-        self.state = state
+    def __init__(self, mesh: LocalMesh, shape: str) -> None:
+        self.mesh = mesh
         self.shape = shape
-        self.control = f"127.{cluster_number}.1.1"
-        self.ingress = f"127.{cluster_number}.80.1"
+        self.control = mesh.control(EAST)
+        self.ingress = mesh.ingress(EAST)
         self.count = 0
-        self.key_pair = key_pair(state) if shape in TLS_SHAPES else {}
+        self.key_pair = key_pair(mesh.state) if shape in TLS_SHAPES else {}
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.tls.check_hostname = False
         self.tls.verify_mode = ssl.CERT_NONE
@@ -105,13 +102,13 @@ class Sites:
         if shape == "passthrough":
             port = {"number": 443, "name": "tls", "protocol": "TLS"}
             gateway = istio_gateway("bookinfo", "sites", [{"port": port, "hosts": ["*"], "tls": {"mode": "PASSTHROUGH"}}])
-            self.write("sites", [gateway, start_tls_backend(state, f"127.{cluster_number}.250.1")])
+            self.write("sites", [gateway, start_tls_backend(mesh.state, f"{mesh.network(EAST)}.250.1")])
 
-    def objects(self, number: int) -> list[Json]:
+    def objects(self, number: int) -> list[JsonObject]:
         name = f"site-{number}"
         hosts = [f"{name}.test"]
         namespace = f"team-{number // GROUP}"
-        spec: Json
+        spec: JsonObject
         if self.shape == "http-route":
             rule = {"backendRefs": [{"name": "ratings", "port": 9080}]}
             spec = {"parentRefs": [{"name": "sites"}], "hostnames": hosts, "rules": [rule]}
@@ -142,14 +139,12 @@ class Sites:
             server = {"port": {"number": 443, "name": "https", "protocol": "HTTPS"}, "hosts": hosts, "tls": tls}
             objects.append(istio_gateway(namespace, name, [server]))
             objects.append(document("v1", "Secret", namespace, name, stringData=self.key_pair))
-        route: Json = {"route": [{"destination": {"host": f"{service}.bookinfo.svc.cluster.local"}}]}
+        route: JsonObject = {"route": [{"destination": {"host": f"{service}.bookinfo.svc.cluster.local"}}]}
         spec = {"hosts": hosts, "gateways": [gateway], "http": five_rules(route) if self.shape == "five-rules" else [route]}
         return [*objects, document(ISTIO, "VirtualService", namespace, name, spec=spec)]
 
-    def write(self, name: str, objects: list[Json]) -> None:
-        draft = self.state / "draft"
-        draft.write_text("\n---\n".join(json.dumps(one) for one in objects))
-        draft.rename(next(self.state.glob("clusters/*/config")) / f"{name}.yaml")
+    def write(self, name: str, objects: list[JsonObject]) -> None:
+        self.mesh.write_objects([EAST], name, objects)
 
     def serves(self, number: int) -> bool:
         host = f"site-{number}.test"
@@ -172,18 +167,15 @@ class Sites:
             if self.shape == "listed":
                 self.write("sites", [listing_gateway(numbers.stop)])
             self.write(f"sites-{self.count}", [one for number in numbers for one in self.objects(number)])
-            deadline = time.monotonic() + TIMEOUT_SECONDS
-            while not self.serves(numbers[-1]):
-                if time.monotonic() > deadline:
-                    raise SystemExit(f"site-{numbers[-1]}.test is not served within {TIMEOUT_SECONDS} s")
-                time.sleep(0.1)
+            if not holds_within(lambda: self.serves(numbers[-1]), TIMEOUT_SECONDS, pause=0.1):
+                raise Failed(f"site-{numbers[-1]}.test is not served within {TIMEOUT_SECONDS} s")
             self.count = numbers.stop
 
     def cpu_ms(self) -> list[float]:
-        return [1000 * metric(address, "process_cpu_seconds_total") for address in (self.control, self.ingress)]
+        return [1000 * metrics.total(address, "process_cpu_seconds_total") for address in (self.control, self.ingress)]
 
     def memory_mib(self) -> float:
-        return metric(self.ingress, "process_resident_memory_bytes") / 2**20
+        return metrics.total(self.ingress, "process_resident_memory_bytes") / 2**20
 
     def measure(self, hosts: int, changes: int) -> float:
         """Prints the CPU time of one change among so many hosts, and returns the sum of both processes."""
@@ -201,42 +193,31 @@ class Sites:
         return control + ingress
 
 
-def metric(address: str, name: str) -> float:
-    client = http.client.HTTPConnection(address, METRICS_PORT, timeout=TIMEOUT_SECONDS)
-    client.request("GET", "/metrics")
-    lines = client.getresponse().read().decode().splitlines()
-    client.close()
-    return next(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")))
-
-
 def report(sites: Sites, hosts: int, changes: int) -> None:
     print(sites.shape)
     few = sites.measure(hosts // 10, changes)
     many = sites.measure(hosts, changes)
     print(f"  ratio {many / few:.1f}; the ingress has {sites.memory_mib():.0f} MiB")
     if not all(sites.serves(number) for number in range(sites.count)):
-        raise SystemExit("a host is not served any more")
+        raise Failed("a host is not served any more")
     print(f"  after a request to every host it has {sites.memory_mib():.0f} MiB")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary", help="the isthmus program, built with --release")
+    parser.add_argument("binary", type=Path, help="the isthmus program, built with --release")
     parser.add_argument("--shapes", nargs="+", choices=SHAPES, default=SHAPES, help="what each host has")
     parser.add_argument("--hosts", type=int, default=5000, help="the larger number of hosts; the smaller is a tenth")
     parser.add_argument("--changes", type=int, default=40, help="the number of changes at each size")
     parser.add_argument("--first-number", type=int, default=1, help="as for `isthmus up`")
     options = parser.parse_args()
     for shape in options.shapes:
-        with tempfile.TemporaryDirectory(prefix="isthmus-") as state:
-            isthmus = [options.binary, "--state-dir", state]
-            size = ["--clusters=1", f"--first-number={options.first_number}"]
-            try:
-                subprocess.run([*isthmus, "up", "--detach", *size], check=True, stdout=subprocess.DEVNULL)
-                report(Sites(Path(state), options.first_number, shape), options.hosts, options.changes)
-            finally:
-                subprocess.run([*isthmus, "down"], check=False, stdout=subprocess.DEVNULL)
+        with temporary_mesh(options.binary, "--clusters=1", first_number=options.first_number) as mesh:
+            report(Sites(mesh, shape), options.hosts, options.changes)
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except Failed as failure:
+        sys.exit(f"FAILED: {failure}")

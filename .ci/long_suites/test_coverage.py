@@ -105,7 +105,8 @@ class CoverageTest(unittest.TestCase):
                         reached |= reached_stories(script, arguments)
         self.assertTrue(stories)
         self.assertEqual(stories - reached, set(), "add a suite to .ci/long_suites/suites.py, or an option to .ci/kubernetes")
-        unused = [file.name for file in STORIES.glob("stories/[a-z]*.py") if f"stories.{file.stem}" not in sys.modules]
+        imported = {name.removeprefix("scenarios.kubernetes.stories.") for name in sys.modules if ".stories." in name}
+        unused = [file.name for file in STORIES.glob("stories/[a-z]*.py") if file.stem not in imported]
         self.assertEqual(unused, [], "list the stories of these files in scenarios/kubernetes/stories/__init__.py")
 
     def test_every_variant_of_the_nodes_is_in_a_suite(self) -> None:

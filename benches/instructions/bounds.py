@@ -7,10 +7,10 @@ import re
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from commands import MeasurementError, output_of
-from counted_mesh import ROLES
-from load import PATHS
-from measurement import Count
+from benches.instructions.counted_mesh import ROLES
+from benches.instructions.load import PATHS
+from benches.instructions.measurement import Count
+from scenarios.harness import Failed, run
 
 # A new bound is this much above its count. Runs differ by less than half of that.
 HEADROOM = 0.1
@@ -31,9 +31,9 @@ class Verdict(enum.StrEnum):
 
 def toolchain_of(binary: Path) -> str:
     """Names what changes counts without a change of the repository: the compiler, the architecture and the C library."""
-    compiler = re.search(r"rustc version (\S+)", output_of("readelf", "--string-dump=.comment", binary))
+    compiler = re.search(r"rustc version (\S+)", run(["readelf", "--string-dump=.comment", binary]))
     if not compiler:
-        raise MeasurementError(f"{binary} does not name its Rust compiler; is it a build of isthmus?")
+        raise Failed(f"{binary} does not name its Rust compiler; is it a build of isthmus?")
     return f"rustc {compiler[1]}, {platform.machine()}, {' '.join(platform.libc_ver())}"
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from commands import MeasurementError, output_of
+from scenarios.harness import Failed, run
 
 # AWS-LC and glibc choose their code by the features of the processor. Both are restricted to what every x86-64 processor with
 # AES-NI has, so that encrypting and copying a byte take the same instructions on each machine.
@@ -34,13 +34,11 @@ class CountedProcess:
     def check_running(self) -> None:
         if self.process.poll() is not None:
             last_lines = (self.directory / "output").read_text(errors="replace").splitlines()[-10:]
-            raise MeasurementError("\n".join([f"{self.name} exited with {self.process.returncode} under Callgrind:", *last_lines]))
+            raise Failed("\n".join([f"{self.name} exited with {self.process.returncode} under Callgrind:", *last_lines]))
 
     def monitor(self, *command: str) -> str:
         self.check_running()
-        return output_of(
-            "vgdb", f"--vgdb-prefix={self.directory}/vgdb", f"--pid={self.process.pid}", "--max-invoke-ms=10", *command
-        )
+        return run(["vgdb", f"--vgdb-prefix={self.directory}/vgdb", f"--pid={self.process.pid}", "--max-invoke-ms=10", *command])
 
     def start_counting(self) -> None:
         self.monitor("instrumentation", "on")

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
-from commands import TIMEOUT_SECONDS, MeasurementError, output_of
+from scenarios.harness import PATIENCE, Failed, run
 
 # Sends this many requests, and fails unless each one gets its whole response.
 Send = Callable[[int], None]
@@ -16,7 +16,7 @@ Send = Callable[[int], None]
 @contextlib.contextmanager
 def http1_client(address: str, port: int, size: int) -> Iterator[Send]:
     """Keeps one connection for all rounds, because a new one on a TCP port costs a TLS handshake."""
-    connection = http.client.HTTPConnection(address, port, timeout=TIMEOUT_SECONDS)
+    connection = http.client.HTTPConnection(address, port, timeout=PATIENCE)
 
     def send(requests: int) -> None:
         for _ in range(requests):
@@ -25,9 +25,9 @@ def http1_client(address: str, port: int, size: int) -> Iterator[Send]:
                 response = connection.getresponse()
                 body = response.read()
             except (OSError, http.client.HTTPException) as error:
-                raise MeasurementError(f"a request to port {port} failed: {error!r}") from error
+                raise Failed(f"a request to port {port} failed: {error!r}") from error
             if response.status != 200 or len(body) != size:
-                raise MeasurementError(f"a request to port {port} got {response.status} and {len(body)} bytes: {body[:200]!r}")
+                raise Failed(f"a request to port {port} got {response.status} and {len(body)} bytes: {body[:200]!r}")
 
     with contextlib.closing(connection):
         yield send
@@ -38,11 +38,11 @@ def http2_client(address: str, port: int, size: int) -> Iterator[Send]:
     """Opens a connection to the client's sidecar for each round. The connection between the sidecars stays."""
 
     def send(requests: int) -> None:
-        report = output_of("h2load", "-c1", "-m1", f"-n{requests}", f"http://{address}:{port}/bytes/{size}")
+        report = run(["h2load", "-c1", "-m1", f"-n{requests}", f"http://{address}:{port}/bytes/{size}"])
         # h2load exits with 0 even if every request fails.
         if f"status codes: {requests} 2xx" not in report or f"({requests * size}) data" not in report:
             summary = "; ".join(re.findall(r"^(?:requests|status codes|traffic): .*", report, re.MULTILINE))
-            raise MeasurementError(f"not all requests to port {port} got {size} bytes: {summary}")
+            raise Failed(f"not all requests to port {port} got {size} bytes: {summary}")
 
     yield send
 

@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from commands import MeasurementError, output_of
-from counted_mesh import ROLES, CountedMesh
-from load import PATHS, DataPath
+from benches.instructions.counted_mesh import ROLES, CountedMesh
+from benches.instructions.load import PATHS, DataPath
+from scenarios.harness import Failed, run
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ def count_path(mesh: CountedMesh, path: DataPath, address: str) -> list[Count]:
             for role, counts in rounds.items():
                 count = (after[role] - before[role]) // path.requests_per_round
                 if count <= 0:
-                    raise MeasurementError(f"Callgrind counted no instructions of the {role} for {path.name}")
+                    raise Failed(f"Callgrind counted no instructions of the {role} for {path.name}")
                 counts.append(count)
             before = after
     return [Count(path, role, counts) for role, counts in rounds.items()]
@@ -54,14 +54,14 @@ def count_path(mesh: CountedMesh, path: DataPath, address: str) -> list[Count]:
 
 def wait_until_ready(mesh: CountedMesh) -> str:
     """Returns the address of the service, once a request has reached it."""
-    address = mesh.eventually(mesh.service_address)
+    address = mesh.until_ready(mesh.service_address)
 
     def send_one() -> None:
         with PATHS[0].connect(address) as send:
             send(1)
 
-    mesh.eventually(send_one)
-    mesh.eventually(mesh.check_tunnels)
+    mesh.until_ready(send_one)
+    mesh.until_ready(mesh.check_tunnels)
     return address
 
 
@@ -76,7 +76,7 @@ def count_all(mesh: CountedMesh) -> list[Count]:
         proxy.counter.stop_counting()
     mesh.check_tunnels()
     if repeated := mesh.repeated_attempts() - repeated_at_start:
-        raise MeasurementError(f"{repeated} attempts were hedges or retries, so the counts are not those of plain requests")
+        raise Failed(f"{repeated} attempts were hedges or retries, so the counts are not those of plain requests")
     return counts
 
 
@@ -86,7 +86,7 @@ def measure(binary: Path, first_number: int, configuration: list[Path]) -> list[
         directory = Path(name)
         # Each Valgrind would take seconds to read the symbols.
         stripped = directory / "isthmus"
-        output_of("strip", "-o", stripped, binary)
+        run(["strip", "-o", stripped, binary])
         mesh = CountedMesh(stripped, directory)
-        with mesh.running(first_number, configuration):
+        with mesh.counting(first_number, configuration):
             return count_all(mesh)

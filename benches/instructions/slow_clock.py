@@ -7,7 +7,7 @@ import sys
 import time
 from pathlib import Path
 
-from commands import MeasurementError, output_of
+from scenarios.harness import Failed, run
 
 # A request under Callgrind takes 10 to 100 ms. On the slow clock it takes less than 1 ms, as it does without Callgrind.
 SLOWDOWN = 200
@@ -22,7 +22,7 @@ class SlowClock:
         self.library = directory / "slow_clock.so"
         self.file = directory / "slow_since"
         source = Path(__file__).with_suffix(".c")
-        output_of("cc", "-O2", "-Wall", "-shared", "-fPIC", f"-DSLOWDOWN={SLOWDOWN}", "-o", self.library, source)
+        run(["cc", "-O2", "-Wall", "-shared", "-fPIC", f"-DSLOWDOWN={SLOWDOWN}", "-o", self.library, source])
         self.file.write_bytes(struct.pack("q", sys.maxsize))
 
     def environment(self) -> dict[str, str]:
@@ -32,7 +32,7 @@ class SlowClock:
     def check_used_by(self, pid: int) -> None:
         # The dynamic linker only warns about a library that it cannot preload.
         if str(self.file) not in Path(f"/proc/{pid}/maps").read_text():
-            raise MeasurementError(f"a proxy has not loaded {self.library}; TMPDIR must name a directory that allows execution")
+            raise Failed(f"a proxy has not loaded {self.library}; TMPDIR must name a directory that allows execution")
 
     def slow_down(self) -> None:
         # Truncating the file would end the processes that have mapped it.

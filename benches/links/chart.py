@@ -1,37 +1,17 @@
-"""Draws the throughput of each way, and the shares of a link. It has no background, and its colours suit light and dark pages."""
+"""Draws the throughput of each way, and the shares of a link."""
 
-from html import escape
-
-from results import BOUND, Cell, Results
-from rows import MBIT, ROWS, RTT_MS, TUNNEL, WAYS, Row
+from benches.links.results import BOUND, Cell, Results
+from benches.links.rows import MBIT, ROWS, RTT_MS, TUNNEL, WAYS, Row
+from scenarios.harness.charts import BAD, BOLD, GOOD, HEADING, INK, MARGIN, RIGHT, ROW_HEIGHT, WIDTH, bar, svg, text
 
 TITLE = "Throughput 15 s after the link changes under a download, in Mbit/s"
 NOTE = f"Links have {MBIT} Mbit/s, a round trip of {RTT_MS} ms and a buffer of one bandwidth-delay product (BDP), unless the row differs."
 
-INK = "#768390"
-ISTHMUS = "#3b8eea"
-BELOW_BOUND = "#e0603a"
 TCP = "#a3adb8"
-FONT = "system-ui, -apple-system, 'Segoe UI', Helvetica, Arial, sans-serif"
-HEADING = 'font-size="15" font-weight="600"'
-BOLD = 'font-weight="600"'
-RIGHT = 'text-anchor="end"'
 
-WIDTH = 840
-MARGIN = 8
 FIRST_BAR = 320
 COLUMN_WIDTH = 150
 BAR_WIDTH = 96
-BAR_HEIGHT = 12
-ROW_HEIGHT = 20
-
-
-def text(x: float, y: float, content: str, attributes: str = "") -> str:
-    return f'<text x="{x:.0f}" y="{y:.0f}" dy="0.35em" {attributes}>{escape(content)}</text>'
-
-
-def bar(x: float, y: float, width: float, colour: str) -> str:
-    return f'<rect x="{x:.1f}" y="{y - BAR_HEIGHT / 2:.0f}" width="{width:.1f}" height="{BAR_HEIGHT}" rx="2" fill="{colour}"/>'
 
 
 def comparison(results: Results, row: Row, y: float) -> list[str]:
@@ -39,7 +19,7 @@ def comparison(results: Results, row: Row, y: float) -> list[str]:
     cells = results.ways_of(row)
     fastest = max(cell.mbit for cell in cells.values()) or 1
     ratio = results.ratios().get(row.name)
-    colour = BELOW_BOUND if ratio is not None and ratio < BOUND else ISTHMUS
+    colour = BAD if ratio is not None and ratio < BOUND else GOOD
     parts = [text(MARGIN, y, row.title)]
     for column, way in enumerate(WAYS):
         if cell := cells.get(way):
@@ -59,7 +39,7 @@ def share(cell: Cell, y: float) -> list[str]:
     return [
         text(MARGIN, y, ROWS[cell.row].title),
         text(FIRST_BAR - 6, y, f"{percent} %", RIGHT),
-        bar(FIRST_BAR, y, own_width, ISTHMUS),
+        bar(FIRST_BAR, y, own_width, GOOD),
         bar(FIRST_BAR + own_width, y, width - own_width, TCP),
         f'<path d="M{FIRST_BAR + width / 2:.0f} {y - ROW_HEIGHT / 2:.0f}v{ROW_HEIGHT}" stroke="{INK}"/>',
         text(FIRST_BAR + width + 6, y, f"{100 - percent} % for TCP"),
@@ -81,10 +61,4 @@ def draw(results: Results) -> str:
     parts.append(text(MARGIN, y + 30, NOTE, 'font-size="12"'))
     height = y + 44
     description = "; ".join(f"{ROWS[row].title}: {ratio:.2f}" for row, ratio in results.ratios().items())
-    head = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img" '
-        f'font-family="{FONT}" font-size="13" fill="{INK}">',
-        f"<title>{TITLE}</title>",
-        f"<desc>The throughput of Isthmus over that of the better TCP. {description}.</desc>",
-    ]
-    return "\n".join([*head, *parts, "</svg>\n"])
+    return svg(TITLE, f"The throughput of Isthmus over that of the better TCP. {description}.", height, parts)

@@ -8,9 +8,8 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import Self
 
-from network import Target
-
-from benches.failover.link_mesh import request, timed
+from benches.links.network import Target
+from scenarios.harness.load import request, timed
 
 # A reader that wakes for every packet takes the CPU time that the emulator needs.
 READ_PAUSE_SECONDS = 0.01

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from benches.failover.link_mesh import EAST, WEST, Mesh, metric_sum, wait_for_service
-from benches.outages.namespaces import entered
+from scenarios.harness import EAST, PROXY_PORT, WEST, Failed, LocalMesh, metrics, temporary_mesh
+from scenarios.harness.load import wait_for_services
+from scenarios.harness.namespaces import entered
 
 SERVER = [sys.executable, str(Path(__file__).with_name("server.py"))]
-PROXY_PORT = 15080
 # The emulator forwards only the public ports of a cluster, so the plain server has the gateway's port at an address of its own.
 PLAIN_PORT = 15443
 TIMEOUT_SECONDS = 10
@@ -38,33 +38,31 @@ class Target:
 class Network:
     """Servers are in EAST, and clients in WEST."""
 
-    def __init__(self, mesh: Mesh, number: int) -> None:
+    def __init__(self, mesh: LocalMesh) -> None:
         self.mesh = mesh
-        self.server_namespace = f"isthmus-{number}-{EAST}"
-        self.client_namespace = f"isthmus-{number + 1}-{WEST}"
-        self.plain_address = f"241.{number}.250.1"
+        self.server_namespace = mesh.network_namespace(EAST)
+        self.client_namespace = mesh.network_namespace(WEST)
+        self.plain_address = f"{mesh.network(EAST)}.250.1"
         self.client_gateway = mesh.processes("gateway")[WEST]["address"]
 
     def set_link(self, settings: str) -> None:
-        self.mesh.run(f"link set {EAST} {WEST} {settings}")
+        self.mesh.isthmus("link", "set", EAST, WEST, *settings.split())
 
     def replace_tunnels(self) -> None:
         """The first tunnels have seen the emulator's initial round trip, which would add a step of delay to every row."""
-        for action in ("kill", "start"):
-            for cluster in (EAST, WEST):
-                self.mesh.run(f"cluster {action} {cluster} --only gateway")
+        self.mesh.restart_gateways()
 
     def through_mesh(self) -> Target:
         clusters = self.mesh.query("status")["clusters"]
         processes = next(cluster["processes"] for cluster in clusters if cluster["name"] == WEST)
         proxy = next(process["address"] for process in processes if process["name"].endswith(".sidecar"))
-        wait_for_service(proxy)
+        wait_for_services(proxy)
         return Target(self.client_namespace, proxy, PROXY_PORT)
 
     def leave_to_tcp(self) -> None:
         """Stops all but the emulator, and tunes the kernel. A mesh always runs with the kernel's defaults."""
         for cluster in (EAST, WEST):
-            self.mesh.run(f"cluster kill {cluster}")
+            self.mesh.kill_processes(cluster)
         for namespace in (self.server_namespace, self.client_namespace):
             with entered(namespace):
                 for name, value in TCP_SETTINGS.items():
@@ -77,7 +75,7 @@ class Network:
         with server:
             try:
                 if not server.stdout or not server.stdout.readline():
-                    sys.exit(
+                    raise Failed(
                         f"the server for {controller} has not started; if the kernel lacks it, run `modprobe tcp_{controller}`"
                     )
                 yield Target(self.client_namespace, self.plain_address, PLAIN_PORT)
@@ -87,7 +85,7 @@ class Network:
     def transports(self) -> list[str]:
         """Returns the transport that the client's gateway has chosen, or none while it has no path."""
         metric = "isthmus_gateway_path_transport_since_seconds"
-        return [name for name in ("quic", "tcp") if metric_sum(self.client_gateway, metric, f'transport="{name}"')]
+        return [name for name in ("quic", "tcp") if metrics.total(self.client_gateway, metric, f'transport="{name}"')]
 
     def warnings(self) -> dict[str, str]:
         """Returns the texts of the status by the kind of problem."""
@@ -112,10 +110,6 @@ def emulated(binary: Path, number: int, seed: int, has_pods: bool) -> Iterator[N
     with tempfile.TemporaryDirectory(prefix="links-") as folder:
         file = Path(folder, "mesh.yaml")
         file.write_text(mesh_file())
-        clusters = f"--file {file}" if has_pods else "--clusters 2 --no-workloads"
-        mesh = Mesh(binary.resolve(), f"{folder}/state")
-        try:
-            mesh.run(f"up --detach {clusters} --emulate-wan --seed {seed} --first-number {number}")
-            yield Network(mesh, number)
-        finally:
-            subprocess.run([mesh.binary, "down", "--state-dir", mesh.state_dir], capture_output=True, timeout=60)
+        clusters = ["--file", str(file)] if has_pods else ["--clusters=2", "--no-workloads"]
+        with temporary_mesh(binary, *clusters, "--seed", seed, first_number=number, emulates_wan=True) as mesh:
+            yield Network(mesh)

@@ -3,7 +3,7 @@
 import json
 from dataclasses import asdict, dataclass, field
 
-from rows import ROWS, TUNNEL, WAYS, Row
+from benches.links.rows import ROWS, TUNNEL, WAYS, Row
 
 # The least throughput of the tunnel, as a part of that of the better TCP.
 BOUND = 0.6

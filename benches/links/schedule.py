@@ -1,16 +1,15 @@
 """Runs the trials of a benchmark, several at once, and reports their progress."""
 
-import subprocess
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-import network
-import trial
-from results import Cell
-from rows import ROWS, TUNNEL
+from benches.links import network, trial
+from benches.links.results import Cell
+from benches.links.rows import ROWS, TUNNEL
+from scenarios.harness import Failed
 
 # Starting a mesh takes much CPU time, so the starts are spread out.
 START_GAP_SECONDS = 2
@@ -47,8 +46,8 @@ class Schedule:
         try:
             with network.emulated(self.binary, number, self.seed, has_pods=cell.way == TUNNEL) as link:
                 trial.measure(link, ROWS[cell.row], cell)
-        except (SystemExit, OSError, subprocess.TimeoutExpired) as error:
-            # A failed command of the mesh raises SystemExit. The figures of the other trials are still of use.
+        except (Failed, OSError) as error:
+            # The figures of the other trials are still of use.
             cell.failure = str(error)
         return cell
 

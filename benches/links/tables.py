@@ -1,8 +1,10 @@
 """Prints the results as Markdown."""
 
-from machine import BUSY_PERCENT
-from results import Cell, Results
-from rows import ROWS, TUNNEL, WAYS
+from benches.links.results import Cell, Results
+from benches.links.rows import ROWS, TUNNEL, WAYS
+
+# On a busier machine, the figures measure the processors and not the link.
+BUSY_PERCENT = 85
 
 
 def table(caption: str, head: list[str], lines: list[list[str]]) -> str:

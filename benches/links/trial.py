@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-import machine
-from clients import Download, SmallRequests
-from network import Network
-from results import Cell
-from rows import TUNNEL, Row
+from benches.links.clients import Download, SmallRequests
+from benches.links.network import Network
+from benches.links.results import Cell
+from benches.links.rows import TUNNEL, Row
+from scenarios.harness import machine
 
 # Once this is set, all trials end early and stop their meshes.
 INTERRUPTED = threading.Event()

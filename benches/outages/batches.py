@@ -10,13 +10,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import machine
-from envoy import Envoy
-from mesh import Mesh
-from oracle import Oracle
-from results import MachineLoad, Results
-from trial import Trial
-from way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, NEVER, ORACLE, WHEN_FULL, Way
+from benches.outages import machine_load
+from benches.outages.envoy import Envoy
+from benches.outages.mesh import Mesh
+from benches.outages.oracle import Oracle
+from benches.outages.results import MachineLoad, Results
+from benches.outages.trial import Trial
+from benches.outages.way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, NEVER, ORACLE, WHEN_FULL, Way
 
 # The ways that a program carries. The oracle needs none.
 PROGRAMS = {
@@ -109,7 +109,7 @@ class Runner:
             running = [asyncio.create_task(trial.run(ways[carrier(trial)])) for trial in batch]
             for task in running:
                 cleanup.callback(task.cancel)
-            load = await machine.watch(seconds)
+            load = await machine_load.watch(seconds)
             await asyncio.gather(*running)
         progress(f"  {load.describe()}" + (": the machine was too busy" if load.is_too_busy else ""))
         return load

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from pods import OK, WORK, Behaviour, Pod, Reply
-from traffic import Request
+from benches.outages.pods import OK, WORK, Behaviour, Pod, Reply
+from benches.outages.traffic import Request
 
 # Longer than any trial.
 FOREVER = 86_400

@@ -1,45 +1,27 @@
-"""Draws the goodput of each way in the 22 situations. It has no background, and its colours suit light and dark pages."""
+"""Draws the goodput of each way in the 22 situations."""
 
-from html import escape
-
-from outages import ALL_FULL, OUTAGES
-from results import Cell, Results
-from summary import is_near_oracle, scores
-from way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, ORACLE, WHEN_FULL
+from benches.outages.outages import ALL_FULL, OUTAGES
+from benches.outages.results import Cell, Results
+from benches.outages.summary import is_near_oracle, scores
+from benches.outages.way import BASELINE, ENVOY_FLAT, ENVOY_TUNED, ISTHMUS, ORACLE, WHEN_FULL
+from scenarios.harness.charts import BAD, BOLD, GOOD, HEADING, INK, MARGIN, ROW_HEIGHT, WIDTH, bar, svg, text
 
 TITLE = "Requests that succeed in an outage, in percent"
 COLUMNS = {ISTHMUS: "Isthmus", BASELINE: "Earlier Isthmus", ENVOY_FLAT: "Envoy flat", ENVOY_TUNED: "Envoy tuned"}
 
-INK = "#768390"
-NEAR = "#3b8eea"
-FAR = "#e0603a"
-FONT = "system-ui, -apple-system, 'Segoe UI', Helvetica, Arial, sans-serif"
 
-WIDTH = 840
-MARGIN = 8
 LABELS_WIDTH = 280
 # The room to the left of a bar for its figure, and to its right before the next column.
 FIGURE_WIDTH = 30
 GAP = 12
 FIRST_ROW = 112
-ROW_HEIGHT = 20
-BAR_HEIGHT = 12
-
-
-def text(x: float, y: float, content: str, attributes: str = "") -> str:
-    return f'<text x="{x:.0f}" y="{y:.0f}" dy="0.35em" {attributes}>{escape(content)}</text>'
-
-
-def bar(x: float, y: float, width: float, colour: str, opacity: float = 1.0) -> str:
-    size = f'width="{width:.1f}" height="{BAR_HEIGHT}"'
-    return f'<rect x="{x:.0f}" y="{y - BAR_HEIGHT / 2:.0f}" {size} rx="2" fill="{colour}" fill-opacity="{opacity}"/>'
 
 
 def legend(y: float) -> list[str]:
     entries = (
         (MARGIN, INK, 0.25, "best possible (an oracle)"),
-        (210, NEAR, 1.0, "within a tenth of the best"),
-        (420, FAR, 1.0, "less than that"),
+        (210, GOOD, 1.0, "within a tenth of the best"),
+        (420, BAD, 1.0, "less than that"),
     )
     return [bar(x, y, 18, colour, opacity) + text(x + 24, y, meaning) for x, colour, opacity, meaning in entries]
 
@@ -49,11 +31,11 @@ def goodput(results: Results, cell: Cell, x: float, y: float, column_width: floa
     oracle = results.cell(cell.situation, ORACLE)
     scale = (column_width - FIGURE_WIDTH - GAP) / 100
     is_near = is_near_oracle(results, cell)
-    emphasis = "" if is_near else f' fill="{FAR}" font-weight="600"'
+    emphasis = "" if is_near else f' fill="{BAD}" font-weight="600"'
     return [
         text(x + FIGURE_WIDTH - 6, y, f"{cell.goodput:.0f}", f'text-anchor="end" font-size="12"{emphasis}'),
         bar(x + FIGURE_WIDTH, y, scale * (oracle.goodput if oracle else 0), INK, opacity=0.25),
-        bar(x + FIGURE_WIDTH, y, scale * cell.goodput, NEAR if is_near else FAR),
+        bar(x + FIGURE_WIDTH, y, scale * cell.goodput, GOOD if is_near else BAD),
     ]
 
 
@@ -72,13 +54,13 @@ def draw(results: Results) -> str:
     ways = [way for way in COLUMNS if way in score_of]
     column_width = (WIDTH - LABELS_WIDTH) / len(ways)
     lines = rows(results)
-    parts = [text(MARGIN, 16, TITLE, 'font-size="15" font-weight="600"'), *legend(40)]
+    parts = [text(MARGIN, 16, TITLE, HEADING), *legend(40)]
     parts += [text(MARGIN, FIRST_ROW + row * ROW_HEIGHT, label) for row, (label, _) in enumerate(lines)]
-    parts.append(text(MARGIN, FIRST_ROW - 24, "Within a tenth of the best", 'font-weight="600"'))
+    parts.append(text(MARGIN, FIRST_ROW - 24, "Within a tenth of the best", BOLD))
     for column, way in enumerate(ways):
         x = LABELS_WIDTH + column * column_width
         score = f"{score_of[way].near_oracle} of {score_of[way].situations}"
-        parts.append(text(x, FIRST_ROW - 44, COLUMNS[way], 'font-weight="600"'))
+        parts.append(text(x, FIRST_ROW - 44, COLUMNS[way], BOLD))
         parts.append(text(x, FIRST_ROW - 24, score, 'font-size="16" font-weight="600"'))
         for row, (_, cells) in enumerate(lines):
             if cell := cells.get(way):
@@ -89,10 +71,6 @@ def draw(results: Results) -> str:
     parts.append(text(MARGIN, bottom, note, 'font-size="12"'))
     height = bottom + 14
     description = "; ".join(f"{COLUMNS[way]}: {score_of[way].near_oracle}" for way in ways)
-    head = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img" '
-        f'font-family="{FONT}" font-size="13" fill="{INK}">',
-        f"<title>{TITLE}</title>",
-        f"<desc>The situations, of {len(OUTAGES)}, within a tenth of the best possible goodput. {description}.</desc>",
-    ]
-    return "\n".join([*head, *parts, "</svg>\n"])
+    return svg(
+        TITLE, f"The situations, of {len(OUTAGES)}, within a tenth of the best possible goodput. {description}.", height, parts
+    )

@@ -10,14 +10,14 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-import envoy_config
-import files
-from envoy_config import LOOPBACK
-from pods import Endpoint, Pod, Service
-from sockets import Sockets
-from topology import Workload
-from traffic import Request
-from way import ENVOY_TUNED, BenchmarkError, Deployment
+from benches.outages import envoy_config
+from benches.outages.envoy_config import LOOPBACK
+from benches.outages.pods import Endpoint, Pod, Service
+from benches.outages.sockets import Sockets
+from benches.outages.topology import Workload
+from benches.outages.traffic import Request
+from benches.outages.way import ENVOY_TUNED, Deployment
+from scenarios.harness import Failed, JsonObject, files
 
 START_SECONDS = 60
 
@@ -55,7 +55,7 @@ class Envoy:
                 host = envoy_config.cluster_name(deployment.service, caller)
                 self.sockets.connect(deployment.service, caller, str(self.listener), host)
 
-    async def launch(self, config: envoy_config.Json) -> None:
+    async def launch(self, config: JsonObject) -> None:
         config_file = self.directory / "envoy.json"
         config_file.write_text(json.dumps(config))
         log_file = self.directory / "envoy.log"
@@ -68,7 +68,7 @@ class Envoy:
                 if probe.connect_ex(str(self.listener)) == 0:
                     return
             await asyncio.sleep(0.1)
-        raise BenchmarkError(f"Envoy did not start. Its log ends with:\n{log_file.read_text()[-1000:]}")
+        raise Failed(f"Envoy did not start. Its log ends with:\n{log_file.read_text()[-1000:]}")
 
     async def send(self, service: Service, request: Request) -> int:
         return await self.sockets.send(service, request)

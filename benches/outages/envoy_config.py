@@ -7,12 +7,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import http2
-from pods import Pod, Service
-from topology import Workload, distance
-from traffic import ORDINARY
-
-Json = dict[str, Any]
+from benches.outages import http2
+from benches.outages.pods import Pod, Service
+from benches.outages.topology import Workload, distance
+from benches.outages.traffic import ORDINARY
+from scenarios.harness import JsonObject
 
 LOOPBACK = "127.0.0.1"
 # Four times the usual latency. It leaves time for a second retry before the caller gives up.
@@ -31,11 +30,11 @@ OUTLIER_DETECTION = {
 }
 
 
-def typed(name: str, **fields: Any) -> Json:
+def typed(name: str, **fields: Any) -> JsonObject:
     return {"@type": f"type.googleapis.com/envoy.{name}", **fields}
 
 
-def address(port: int) -> Json:
+def address(port: int) -> JsonObject:
     return {"socket_address": {"address": LOOPBACK, "port_value": port}}
 
 
@@ -44,10 +43,10 @@ def cluster_name(service: Service, caller: Workload) -> str:
     return f"{service.name}.{caller.name}.{caller.cluster}"
 
 
-def endpoints(service: Service, caller: Workload, ports: Mapping[Pod, int], is_tuned: bool) -> Json:
+def endpoints(service: Service, caller: Workload, ports: Mapping[Pod, int], is_tuned: bool) -> JsonObject:
     """The file from which a cluster reads its endpoints. A tuned cluster has a priority for each distance."""
     distances = sorted({distance(caller, pod.workload) for pod in service.pods})
-    priorities: dict[int, list[Json]] = {}
+    priorities: dict[int, list[JsonObject]] = {}
     for pod in service.pods:
         priority = distances.index(distance(caller, pod.workload)) if is_tuned else 0
         priorities.setdefault(priority, []).append({"endpoint": {"address": address(ports[pod])}})
@@ -56,8 +55,8 @@ def endpoints(service: Service, caller: Workload, ports: Mapping[Pod, int], is_t
     return {"resources": [assignment]}
 
 
-def cluster(service: Service, caller: Workload, endpoints_file: Path, is_tuned: bool) -> Json:
-    config: Json = {
+def cluster(service: Service, caller: Workload, endpoints_file: Path, is_tuned: bool) -> JsonObject:
+    config: JsonObject = {
         "name": cluster_name(service, caller),
         "type": "EDS",
         "eds_cluster_config": {"eds_config": {"path_config_source": {"path": str(endpoints_file)}}},
@@ -75,7 +74,7 @@ def cluster(service: Service, caller: Workload, endpoints_file: Path, is_tuned: 
     return config
 
 
-def retry_policy() -> Json:
+def retry_policy() -> JsonObject:
     other_priorities = typed("extensions.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig", update_frequency=1)
     return {
         # A 500 is left to outlier detection. Retrying it would halve the goodput when all clusters fail the same requests.
@@ -86,8 +85,8 @@ def retry_policy() -> Json:
     }
 
 
-def virtual_host(name: str, is_tuned: bool) -> Json:
-    action: Json = {"cluster": name, "timeout": "0s"}
+def virtual_host(name: str, is_tuned: bool) -> JsonObject:
+    action: JsonObject = {"cluster": name, "timeout": "0s"}
     routes = []
     if is_tuned:
         action["retry_policy"] = retry_policy()
@@ -97,7 +96,7 @@ def virtual_host(name: str, is_tuned: bool) -> Json:
     return {"name": name, "domains": [name], "routes": [*routes, {"match": {"prefix": "/"}, "route": action}]}
 
 
-def bootstrap(socket_file: Path, virtual_hosts: list[Json], clusters: list[Json]) -> Json:
+def bootstrap(socket_file: Path, virtual_hosts: list[JsonObject], clusters: list[JsonObject]) -> JsonObject:
     router = {"name": "envoy.filters.http.router", "typed_config": typed("extensions.filters.http.router.v3.Router")}
     manager = typed(
         "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",

@@ -3,11 +3,12 @@
 import asyncio
 import time
 
-from behaviours import fails, works
-from pods import OK, Pod, Reply, Service
-from situation import Situation, everywhere, from_east, from_everywhere
-from topology import EAST, callers
-from traffic import ORDINARY, Request, Route, Source
+from benches.outages.behaviours import fails, works
+from benches.outages.pods import OK, Pod, Reply, Service
+from benches.outages.situation import Situation, everywhere, from_east, from_everywhere
+from benches.outages.topology import callers
+from benches.outages.traffic import ORDINARY, Request, Route, Source
+from scenarios.harness import EAST
 
 SEARCH = Route("/search", deadline=5)
 POLL = Route("/poll", deadline=3, is_long_poll=True)

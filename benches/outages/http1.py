@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Callable
 
-from connections import Connection
-from pods import OK, Endpoint, Reply
+from benches.outages.connections import Connection
+from benches.outages.pods import OK, Endpoint, Reply
 
 END_OF_HEAD = b"\r\n\r\n"
 # A pod answers this path without work.

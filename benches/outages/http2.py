@@ -9,9 +9,9 @@ import struct
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 
-from connections import Connection
-from pods import Endpoint
-from traffic import BROKEN
+from benches.outages.connections import Connection
+from benches.outages.pods import Endpoint
+from benches.outages.traffic import BROKEN
 
 PREFACE_HEAD = b"PRI * HTTP/2.0\r\n\r\n"
 PREFACE_REST = b"SM\r\n\r\n"

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import Sequence
 
-from pods import WORK, Pod, Service
-from topology import Workload, distance, round_trip
-from traffic import Request
-from way import Deployment
+from benches.outages.pods import WORK, Pod, Service
+from benches.outages.topology import Workload, distance, round_trip
+from benches.outages.traffic import Request
+from benches.outages.way import Deployment
 
 # A pod has room while a request would wait at most this many seconds for a slot.
 SHORT_WAIT = WORK

@@ -1,10 +1,20 @@
 """The 22 simulated outages."""
 
-from behaviours import fails, hangs, has_failing_database, has_lossy_network, is_slow, refuses_when_full, warms_up
-from pods import Service
-from situation import ROOMY, Situation, east_shrinks_to, east_stalls, everywhere, from_east, from_everywhere, in_pods
-from topology import EAST, EUROPE, WEST, callers
-from traffic import Source
+from benches.outages.behaviours import fails, hangs, has_failing_database, has_lossy_network, is_slow, refuses_when_full, warms_up
+from benches.outages.pods import Service
+from benches.outages.situation import (
+    ROOMY,
+    Situation,
+    east_shrinks_to,
+    east_stalls,
+    everywhere,
+    from_east,
+    from_everywhere,
+    in_pods,
+)
+from benches.outages.topology import callers
+from benches.outages.traffic import Source
+from scenarios.harness import EAST, EUROPE, WEST
 
 
 def east_is_lost_to_cold_pods(service: Service) -> None:

@@ -2,15 +2,13 @@
 
 from pathlib import Path
 
-import chart
-import envoy_config
-import oracle
-import tables
-from guards import CHAIN, GUARDS
-from outages import OUTAGES
-from results import MAX_CPU_PERCENT, MAX_LAG_MS, MAX_LAG_P95_MS, Results
-from summary import scores
-from way import ISTHMUS, BenchmarkError
+from benches.outages import chart, envoy_config, oracle, tables
+from benches.outages.guards import CHAIN, GUARDS
+from benches.outages.outages import OUTAGES
+from benches.outages.results import MAX_CPU_PERCENT, MAX_LAG_MS, MAX_LAG_P95_MS, Results
+from benches.outages.summary import scores
+from benches.outages.way import ISTHMUS
+from scenarios.harness import Failed
 
 DIRECTORY = "benches/outages"
 CHART = "docs/images/outages.svg"
@@ -91,7 +89,7 @@ def markdown(results: Results) -> str:
 def write(results: Results, as_json: str, root: Path) -> None:
     score = scores(results, has_delay=False).get(ISTHMUS)
     if score is None or score.situations != len(OUTAGES):
-        raise BenchmarkError("Nothing was written, because the page needs Isthmus and the oracle in all outages without delay.")
+        raise Failed("Nothing was written, because the page needs Isthmus and the oracle in all outages without delay.")
     (root / DIRECTORY / "results.json").write_text(as_json)
     (root / DIRECTORY / "RESULTS.md").write_text(markdown(results))
     (root / CHART).write_text(chart.draw(results))

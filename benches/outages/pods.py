@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from topology import POD_VERSION, WORKLOADS, Workload, round_trip
-from traffic import Request
+from benches.outages.topology import POD_VERSION, WORKLOADS, Workload, round_trip
+from benches.outages.traffic import Request
 
 # The seconds for which a request holds a slot on average. So a slot serves five requests a second.
 WORK = 0.2

@@ -8,15 +8,13 @@ import math
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
 
-from behaviours import FOREVER
-from pods import OK, WORK, Behaviour, Pod, Reply, Service
-from situation import Situation, east_stalls, everywhere, in_pods
-from topology import CLUSTERS, EAST, POD_VERSION, callers
-from traffic import Request, Route, Source
-
-Json = dict[str, Any]
+from benches.outages.behaviours import FOREVER
+from benches.outages.pods import OK, WORK, Behaviour, Pod, Reply, Service
+from benches.outages.situation import Situation, east_stalls, everywhere, in_pods
+from benches.outages.topology import POD_VERSION, callers
+from benches.outages.traffic import Request, Route, Source
+from scenarios.harness import CLUSTERS, EAST, JsonObject
 
 VISITORS = 500
 TOKENS = 10
@@ -46,15 +44,15 @@ class SeededRoute(Route):
 
 
 class Seeded:
-    def __init__(self, drawn: Json) -> None:
+    def __init__(self, drawn: JsonObject) -> None:
         self.drawn = drawn
-        self.fault: Json = drawn["fault"] or {"kind": None}
+        self.fault: JsonObject = drawn["fault"] or {"kind": None}
         self.standbys = dict(zip(CLUSTERS, ["Alike", *drawn["standbys"]], strict=True))
         self.routes = {self.route(index, route): route["share"] for index, route in enumerate(drawn["routes"])}
         self.mean_work = sum(route.work * share for route, share in self.routes.items())
 
     @staticmethod
-    def route(index: int, drawn: Json) -> SeededRoute:
+    def route(index: int, drawn: JsonObject) -> SeededRoute:
         path = "/" + ("shop", "users", "media", "news")[index]
         is_held = drawn["kind"] in ("Poll", "IdleStream")
         return SeededRoute(path, drawn["deadline"], is_held, drawn["kind"], drawn["work"], is_first=index == 0)
@@ -86,7 +84,7 @@ class Seeded:
         elif nuisance == "Bursts":
             yield Source(callers(EAST), rate / 10, first, burst=int(rate / 2))
 
-    def behaviour(self, fault: Json) -> Behaviour:
+    def behaviour(self, fault: JsonObject) -> Behaviour:
         async def answer(pod: Pod, request: Request) -> Reply:
             route = request.route
             assert isinstance(route, SeededRoute)
@@ -125,7 +123,7 @@ class Seeded:
         for pod in service.pods:
             pod.is_sound &= self.standbys[pod.workload.cluster] not in UNUSABLE_STANDBYS
 
-    def config(self, name: str, port: int) -> Iterator[tuple[str, str, Json]]:
+    def config(self, name: str, port: int) -> Iterator[tuple[str, str, JsonObject]]:
         host = f"{name}.bookinfo.svc.clusterset.local"
         if self.drawn["has_sessions"]:
             balancer = {"consistentHash": {"httpQueryParameterName": "visitor"}}
@@ -158,7 +156,7 @@ def pod_count(cluster: str) -> int:
     return sum(workload.version == POD_VERSION for workload in callers(cluster))
 
 
-def retried(route: Route) -> Json:
+def retried(route: Route) -> JsonObject:
     retries = {"attempts": 2, "perTryTimeout": f"{round(PER_TRY * route.deadline * 1000)}ms", "retryOn": "5xx"}
     return {"match": [{"uri": {"prefix": route.path}}], "retries": retries}
 

@@ -4,10 +4,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from behaviours import works
-from pods import Behaviour, Protocol, Service
-from topology import EAST, EUROPE, WEST, callers
-from traffic import Source
+from benches.outages.behaviours import works
+from benches.outages.pods import Behaviour, Protocol, Service
+from benches.outages.topology import callers
+from benches.outages.traffic import Source
+from scenarios.harness import EAST, EUROPE, WEST
 
 Fault = Callable[[Service], None]
 # Takes the name of a service and the port of its pods. Returns objects for a mesh, each as its cluster, kind and spec.

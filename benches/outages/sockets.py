@@ -5,12 +5,11 @@ import contextlib
 import functools
 import socket
 
-import http1
-import http2
-from connections import Address, Connection, Poller
-from pods import Endpoint, Service
-from topology import Workload
-from traffic import Request
+from benches.outages import http1, http2
+from benches.outages.connections import Address, Connection, Poller
+from benches.outages.pods import Endpoint, Service
+from benches.outages.topology import Workload
+from benches.outages.traffic import Request
 
 
 class Sockets:

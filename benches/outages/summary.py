@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
-from guards import CHAIN, GUARDS
-from outages import HOME_FULL, OUTAGES
-from results import Cell, Results
-from way import BASELINE, ISTHMUS, ORACLE, TITLES, WHEN_FULL
+from benches.outages.guards import CHAIN, GUARDS
+from benches.outages.outages import HOME_FULL, OUTAGES
+from benches.outages.results import Cell, Results
+from benches.outages.way import BASELINE, ISTHMUS, ORACLE, TITLES, WHEN_FULL
 
 # A way is near the oracle if it reaches this share of the oracle's goodput.
 NEAR = 0.9

@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from guards import GUARDS
-from outages import OUTAGES
-from results import Cell, Results
-from situation import Situation
-from summary import is_near_oracle, summarise
-from way import ISTHMUS, TITLES, WHEN_FULL
+from benches.outages.guards import GUARDS
+from benches.outages.outages import OUTAGES
+from benches.outages.results import Cell, Results
+from benches.outages.situation import Situation
+from benches.outages.summary import is_near_oracle, summarise
+from benches.outages.way import ISTHMUS, TITLES, WHEN_FULL
 
 LEGEND = (
     "A cell has the goodput in percent, and in parentheses the p99 and the share sent abroad. "

@@ -2,10 +2,7 @@
 
 from dataclasses import dataclass
 
-EAST = "us-east"
-WEST = "us-west"
-EUROPE = "eu-west"
-CLUSTERS = (EAST, WEST, EUROPE)
+from scenarios.harness import EAST, EUROPE, WEST
 
 # The round trips in seconds that `isthmus up --emulate-wan` begins with.
 ROUND_TRIPS = {

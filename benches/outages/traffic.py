@@ -4,7 +4,7 @@ import random
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from topology import Workload
+from benches.outages.topology import Workload
 
 # The status of a request whose caller has given up, and of one whose connection broke.
 GAVE_UP = 0

@@ -8,11 +8,11 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 
-from pods import OK, Behaviour, Pod, Reply, Service
-from results import Cell, Settings
-from situation import Situation
-from traffic import BROKEN, GAVE_UP, Request, arrivals
-from way import Deployment, Way
+from benches.outages.pods import OK, Behaviour, Pod, Reply, Service
+from benches.outages.results import Cell, Settings
+from benches.outages.situation import Situation
+from benches.outages.traffic import BROKEN, GAVE_UP, Request, arrivals
+from benches.outages.way import Deployment, Way
 
 STEP_SECONDS = 5
 

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from pods import Service
-from situation import Config
-from topology import Workload
-from traffic import Request
+from benches.outages.pods import Service
+from benches.outages.situation import Config
+from benches.outages.topology import Workload
+from benches.outages.traffic import Request
 
 ORACLE = "oracle"
 ISTHMUS = "isthmus"
@@ -26,10 +26,6 @@ TITLES = {
     ENVOY_FLAT: "Envoy flat",
     ENVOY_TUNED: "Envoy tuned",
 }
-
-
-class BenchmarkError(Exception):
-    """The benchmark cannot run. The message is for its user."""
 
 
 @dataclass(frozen=True)

@@ -1,13 +1,13 @@
 """NATS and Kafka with a broker in each cluster, of which one is lost."""
 
-from kube import eventually, run
-from local_mesh import CLUSTERS, DOMAIN, EAST, EUROPE, PROGRAMS, PYTHON, WEST, Mesh, Program, member, members, require
+from scenarios.databases.objects import PROGRAMS, PYTHON, member, members
+from scenarios.harness import CLUSTERS, DOMAIN, EAST, EUROPE, WEST, Program, ProgramMesh, eventually, require, run
 
 
-def nats(mesh: Mesh) -> None:
+def nats(mesh: ProgramMesh) -> None:
     """clients in three clusters hear each other, also after the server of one has crashed"""
     require("nats-server")
-    mesh.up(members("nats", 6222))
+    mesh.start_clusters(members("nats", 6222))
     servers = []
     for cluster in CLUSTERS:
         routes = ",".join(f"nats://{member('nats', other)}:6222" for other in CLUSTERS if other != cluster)
@@ -28,12 +28,12 @@ def expect_messages(clients: list[Program]) -> None:
         eventually(f"{client.output.stem} hears all clusters", lambda: set(client.lines()[old:]) == set(CLUSTERS), 60)
 
 
-def kafka(mesh: Mesh) -> None:
+def kafka(mesh: ProgramMesh) -> None:
     """Kafka keeps all acknowledged records and takes more when one of its three clusters is lost"""
     require("java", "mvn", "kcat")
     fetch = ["org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", f"-DoutputDirectory={mesh.folder}/jars"]
     run(["mvn", "--batch-mode", "--quiet", "--file", PROGRAMS.with_name("kafka.pom.xml"), *fetch], timeout=600)
-    mesh.up(members("kafka", 9092, 9093))
+    mesh.start_clusters(members("kafka", 9092, 9093))
     for cluster in CLUSTERS:
         start_kafka(mesh, cluster)
     kcat = ["kcat", "-b", f"kafka.{DOMAIN}:9092"]
@@ -54,7 +54,7 @@ def kafka(mesh: Mesh) -> None:
     eventually("all records are read", lambda: set(mesh.call(EUROPE, *kcat, "-C", "-t", "orders", "-e").split()) == acknowledged)
 
 
-def start_kafka(mesh: Mesh, cluster: str) -> None:
+def start_kafka(mesh: ProgramMesh, cluster: str) -> None:
     settings = {
         "process.roles": "broker,controller",
         "node.id": CLUSTERS.index(cluster),

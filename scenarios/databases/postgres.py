@@ -5,23 +5,23 @@ import json
 import os
 import time
 
-from guide import Guide, run_commands, steps
-from kube import ROOT, Failed, Json, eventually, run
-from local_mesh import (
+from scenarios.databases.objects import PROGRAMS, PYTHON, member, members, single_active
+from scenarios.harness import (
     CLUSTERS,
     DOMAIN,
     EAST,
     EUROPE,
-    PROGRAMS,
-    PYTHON,
+    ROOT,
     WEST,
-    Mesh,
+    Failed,
+    Json,
     Program,
-    member,
-    members,
+    ProgramMesh,
+    eventually,
     require,
-    single_active,
+    run,
 )
+from scenarios.kubernetes.guide import Guide, run_commands, steps
 
 EXAMPLE = ROOT / "deploy/examples/databases/postgres"
 SERVICE = f"pg.{DOMAIN}"
@@ -29,7 +29,7 @@ SERVICE = f"pg.{DOMAIN}"
 ROWS = 300
 
 
-def guide(mesh: Mesh) -> None:
+def guide(mesh: ProgramMesh) -> None:
     """the commands of the guide run as typed, and print what it shows"""
     require("pg_config", "psql")
     page = Guide("traffic/databases.md", mesh.environment)
@@ -38,10 +38,10 @@ def guide(mesh: Mesh) -> None:
         run_commands(step, mesh.environment)
 
 
-def under_load(mesh: Mesh) -> None:
+def under_load(mesh: ProgramMesh) -> None:
     """a planned switchover with asynchronous replication loses no acknowledged write"""
     require("pg_config", "psql")
-    mesh.isthmus("up", "--detach", "-f", EXAMPLE / "mesh.yaml")
+    mesh.up("--file", EXAMPLE / "mesh.yaml")
     writers = start_writers(mesh)
     times = mesh.folder / "promotion"
     note_time = f"date +%s.%N >>{times}"
@@ -54,7 +54,7 @@ def under_load(mesh: Mesh) -> None:
     print(f"   writes pause for {pause:.2f} s, of which {pause - (ended - began):.2f} s are outside the promotion")
 
 
-def patroni(mesh: Mesh) -> None:
+def patroni(mesh: ProgramMesh) -> None:
     """writers follow a switchover of Patroni, and its failover after a crash, and no acknowledged write is lost"""
     require("pg_config", "psql", "patroni", "etcd")
     _, west, writers = start_patroni_pair(mesh, single_active("pg", "FollowReadiness"))
@@ -66,7 +66,7 @@ def patroni(mesh: Mesh) -> None:
     expect_no_loss(mesh, writers)
 
 
-def patroni_loses_cluster(mesh: Mesh) -> None:
+def patroni_loses_cluster(mesh: ProgramMesh) -> None:
     """writers follow Patroni without a command when the cluster of the primary is lost"""
     require("pg_config", "psql", "patroni", "etcd")
     policy = single_active("pg", "FollowReadiness")
@@ -91,10 +91,10 @@ def patroni_loses_cluster(mesh: Mesh) -> None:
     expect_no_loss(mesh, writers)
 
 
-def start_patroni_pair(mesh: Mesh, policy: Json) -> tuple[Program, Program, list[Program]]:
+def start_patroni_pair(mesh: ProgramMesh, policy: Json) -> tuple[Program, Program, list[Program]]:
     """Returns the primary in us-east, its synchronous standby in us-west, and the writers."""
-    mesh.up(members("pg", 5432, 8008))
-    mesh.apply(policy)
+    mesh.start_clusters(members("pg", 5432, 8008))
+    mesh.write_objects(CLUSTERS, "policy", [policy])
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://etcd.{DOMAIN}:2379"]
     mesh.start(EUROPE, "etcd", ["etcd", *urls], [2379])
     east = start_patroni(mesh, EAST)
@@ -104,15 +104,15 @@ def start_patroni_pair(mesh: Mesh, policy: Json) -> tuple[Program, Program, list
     return east, west, writers
 
 
-def patronictl(mesh: Mesh, *arguments: str) -> str:
+def patronictl(mesh: ProgramMesh, *arguments: str) -> str:
     return mesh.call(EUROPE, "patronictl", "-c", mesh.folder / f"patroni-{EAST}.yaml", *arguments)
 
 
-def await_standby(mesh: Mesh, cluster: str) -> None:
+def await_standby(mesh: ProgramMesh, cluster: str) -> None:
     eventually(f"{cluster} is a synchronous standby", lambda: "Sync Standby" in patronictl(mesh, "list"), pause=2)
 
 
-def start_patroni(mesh: Mesh, cluster: str) -> Program:
+def start_patroni(mesh: ProgramMesh, cluster: str) -> Program:
     config = {
         "scope": "pg",
         "name": cluster,
@@ -139,25 +139,25 @@ def start_patroni(mesh: Mesh, cluster: str) -> Program:
     return mesh.start(cluster, "pg", [PYTHON, PROGRAMS / "primary_port.py", *user, "patroni", file], [8009, 5432])
 
 
-def sql(mesh: Mesh, host: str, statement: str) -> str:
+def sql(mesh: ProgramMesh, host: str, statement: str) -> str:
     return mesh.call(EUROPE, "psql", "-h", host, "-U", "postgres", "-XAtc", statement)
 
 
-def start_writers(mesh: Mesh) -> list[Program]:
+def start_writers(mesh: ProgramMesh) -> list[Program]:
     eventually("the primary answers", lambda: sql(mesh, SERVICE, "create table if not exists writes (key text)"))
     writers = [mesh.start(cluster, "writer", [PYTHON, PROGRAMS / "inserts.py", SERVICE]) for cluster in CLUSTERS]
     expect_writes(mesh, writers, EAST)
     return writers
 
 
-def expect_writes(mesh: Mesh, writers: list[Program], cluster: str) -> None:
+def expect_writes(mesh: ProgramMesh, writers: list[Program], cluster: str) -> None:
     address = eventually(f"{cluster} answers", lambda: sql(mesh, member("pg", cluster), "select inet_server_addr()"))
     for writer in writers:
         what = f"{writer.output.stem} writes in {cluster}"
         eventually(what, lambda: [line.split()[1] for line in writer.lines()[-ROWS:]] == [address] * ROWS)
 
 
-def expect_no_loss(mesh: Mesh, writers: list[Program]) -> None:
+def expect_no_loss(mesh: ProgramMesh, writers: list[Program]) -> None:
     acknowledged = {line.split()[0] for writer in writers for line in writer.lines()}
     if lost := acknowledged - set(sql(mesh, SERVICE, "select key from writes").split()):
         raise Failed(f"{len(lost)} of {len(acknowledged)} acknowledged writes are lost")

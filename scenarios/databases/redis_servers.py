@@ -1,19 +1,19 @@
 """Redis with Sentinel, Redis Cluster, and a Redis that trusts only loopback."""
 
-from kube import Failed, eventually
-from local_mesh import CLUSTERS, DOMAIN, EAST, EUROPE, WEST, Mesh, member, members, require
+from scenarios.databases.objects import member, members
+from scenarios.harness import CLUSTERS, DOMAIN, EAST, EUROPE, WEST, Failed, ProgramMesh, eventually, require
 
 SERVER = ["redis-server", "--protected-mode", "no"]
 
 
-def cli(mesh: Mesh, host: str, line: str) -> str:
+def cli(mesh: ProgramMesh, host: str, line: str) -> str:
     return mesh.call(EUROPE, "redis-cli", "-h", host, *line.split())
 
 
-def sentinel(mesh: Mesh) -> None:
+def sentinel(mesh: ProgramMesh) -> None:
     """Sentinels in three clusters replace a primary whose cluster is lost, and a client finds the new one by name"""
     require("redis-server")
-    mesh.up([*members("redis", 6379), *members("sentinel", 26379)])
+    mesh.start_clusters([*members("redis", 6379), *members("sentinel", 26379)])
     first = member("redis", EAST)
     for cluster in CLUSTERS:
         options = ["--dbfilename", f"{cluster}.rdb", "--replica-announce-ip", member("redis", cluster)]
@@ -47,10 +47,10 @@ def sentinel(mesh: Mesh) -> None:
     eventually("the new primary takes a write", lambda: cli(mesh, primary(), "incr orders") == "43", 30)
 
 
-def redis_cluster(mesh: Mesh) -> None:
+def redis_cluster(mesh: ProgramMesh) -> None:
     """Redis Cluster forms with a shard in each cluster, and a client follows it to addresses that it has not looked up"""
     require("redis-server")
-    mesh.up(members("redis", 6379, 16379))
+    mesh.start_clusters(members("redis", 6379, 16379))
     for cluster in CLUSTERS:
         lookup = f"until found=$(getent ahostsv4 virtual.{member('redis', cluster)}); do sleep 1; done"
         script = lookup + '; exec "$@" --cluster-announce-ip "${found%% *}"'
@@ -70,10 +70,10 @@ def redis_cluster(mesh: Mesh) -> None:
         raise Failed(f"the shards have {sizes} keys, and not one each")
 
 
-def loopback(mesh: Mesh) -> None:
+def loopback(mesh: ProgramMesh) -> None:
     """a Redis in protected mode denies a client of another cluster"""
     require("redis-server")
-    mesh.up([])
+    mesh.start_clusters()
     mesh.start(EAST, "redis", ["redis-server", "--protected-mode", "yes"], [6379])
     # The server sends its denial unasked, and closes. A request could turn that close into a reset.
     listen = f"timeout 5 head -n 1 </dev/tcp/redis.{DOMAIN}/6379"

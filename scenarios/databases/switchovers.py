@@ -6,15 +6,15 @@ import random
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from kube import Failed, Skipped, eventually
-from local_mesh import CLUSTERS, DOMAIN, EAST, EUROPE, PROGRAMS, PYTHON, WEST, Mesh, Program, single_active
+from scenarios.databases.objects import PROGRAMS, PYTHON, single_active
+from scenarios.harness import CLUSTERS, DOMAIN, EAST, EUROPE, WEST, Failed, Program, ProgramMesh, Skipped, eventually
 
 SWITCHOVERS = 50
 LEDGER = [PYTHON, str(PROGRAMS / "ledger.py")]
 WRITER = [*LEDGER, "write", f"ledger.{DOMAIN}"]
 
 
-def switchovers(mesh: Mesh) -> None:
+def switchovers(mesh: ProgramMesh) -> None:
     """in 50 switchovers among kills and cuts, none forced, only the promoted cluster acknowledges writes"""
     writers = start(mesh, "Manual")
     active = EAST
@@ -31,7 +31,7 @@ def switchovers(mesh: Mesh) -> None:
         expect_writes(writers, active)
 
 
-def lost_cluster(mesh: Mesh) -> None:
+def lost_cluster(mesh: ProgramMesh) -> None:
     """a switchover is forced without a quorum, and the new cluster asks for it again after all its processes have restarted"""
     writers = start(mesh, "Manual")
     for cluster in [EAST, EUROPE]:
@@ -49,19 +49,19 @@ def lost_cluster(mesh: Mesh) -> None:
     expect_writes(writers, WEST)
 
 
-def two_primaries(mesh: Mesh) -> None:
+def two_primaries(mesh: ProgramMesh) -> None:
     """while several clusters are ready, the active cluster stays, and the status says so"""
     writers = start(mesh, "FollowReadiness")
     expect_problem(mesh, "twoPrimaries")
     expect_writes(writers, EAST)
 
 
-def start(mesh: Mesh, mode: str) -> list[Program]:
+def start(mesh: ProgramMesh, mode: str) -> list[Program]:
     """Starts a server and a writer in each cluster, and returns the writers."""
     if os.getuid() != 0:
         raise Skipped("needs root, to emulate links")
-    mesh.up([], "--emulate-wan")
-    mesh.apply(single_active("ledger", mode))
+    mesh.start_clusters(emulates_wan=True)
+    mesh.write_objects(CLUSTERS, "policy", [single_active("ledger", mode)])
     promoted = mesh.write("promoted", EAST)
     writers = []
     for cluster in CLUSTERS:
@@ -71,13 +71,13 @@ def start(mesh: Mesh, mode: str) -> list[Program]:
     return writers
 
 
-def switch(mesh: Mesh, to: str, *options: str) -> str:
+def switch(mesh: ProgramMesh, to: str, *options: str) -> str:
     promoted = mesh.folder / "promoted"
     promote = f"echo {to} >{promoted}.new && mv {promoted}.new {promoted}"
     return mesh.isthmus("switchover", "ledger.default", "--to", to, "--promote", promote, *options)
 
 
-def expect_problem(mesh: Mesh, kind: str) -> None:
+def expect_problem(mesh: ProgramMesh, kind: str) -> None:
     eventually(f"the status lists {kind}", lambda: json.dumps(kind) in mesh.isthmus("status", "-o", "json"), 60, pause=1)
 
 
@@ -91,7 +91,7 @@ def random_fault() -> tuple[str, str]:
     return f"cluster kill {victim}", f"cluster start {victim}"
 
 
-def inject(mesh: Mesh, fault: str, repair: str, delay: float, seconds: float) -> None:
+def inject(mesh: ProgramMesh, fault: str, repair: str, delay: float, seconds: float) -> None:
     time.sleep(delay)
     mesh.isthmus(*fault.split())
     time.sleep(seconds)

@@ -8,7 +8,9 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from emulated_mesh import EAST, EUROPE, PROXY_PORT, WEST, Mesh, host_of, in_background, wait_until
+from scenarios.diagnosis.emulated_mesh import Mesh
+from scenarios.harness import EAST, EUROPE, PROXY_PORT, WEST, holds_within
+from scenarios.harness.load import host_of, in_background
 
 # A failure that the mesh can overcome yields a check for that. It then needs no name.
 Overcome = Callable[[], bool] | None
@@ -37,7 +39,7 @@ def failure(*kinds: str, clusters: int = 3, is_final: bool = False) -> Callable[
 
 def details(mesh: Mesh) -> contextlib.AbstractContextManager[None]:
     """Requests from us-east for a service that only us-west has."""
-    return mesh.load(EAST, "details", "/details/0")
+    return mesh.calling(EAST, "details", "/details/0")
 
 
 def download(mesh: Mesh) -> socket.socket:
@@ -70,14 +72,14 @@ def flapping(mesh: Mesh, away: int, period: int) -> contextlib.AbstractContextMa
 
 @failure("errors")
 def errors(mesh: Mesh) -> Iterator[Overcome]:
-    with mesh.application_fault(EAST, "echo-v1-b", {"errorShare": 0.3}), mesh.load(WEST, "echo", rate=10):
+    with mesh.application_fault(EAST, "echo-v1-b", {"errorShare": 0.3}), mesh.calling(WEST, "echo", rate=10):
         yield None
 
 
 # The sidecar of a pod that has become this slow may decline requests.
 @failure("slow", "overloaded", "hanging")
 def slow_application(mesh: Mesh) -> Iterator[Overcome]:
-    with mesh.load(WEST, "ratings", "/ratings/0"):
+    with mesh.calling(WEST, "ratings", "/ratings/0"):
         # The mesh first has to see the usual latency.
         time.sleep(12)
         with mesh.application_fault(EAST, "ratings-v1-b", {"delayMs": 2000}):
@@ -107,7 +109,7 @@ def link_full(mesh: Mesh) -> Iterator[Overcome]:
 @failure("largePacketsLost", "notReplicating")
 def mtu_black_hole(mesh: Mesh) -> Iterator[Overcome]:
     large = "iifname wan meta length > 1280"
-    with mesh.firewall(EAST, large), mesh.firewall(WEST, large), mesh.load(WEST, "echo", "/bytes/200000", rate=1):
+    with mesh.firewall(EAST, large), mesh.firewall(WEST, large), mesh.calling(WEST, "echo", "/bytes/200000", rate=1):
         time.sleep(5)
         with mesh.export(WEST, "fresh", "details"):
             yield lambda: mesh.get(EAST, "fresh", "/details/0") == 200
@@ -149,7 +151,7 @@ def udp_blocked(mesh: Mesh) -> Iterator[Overcome]:
 
 @failure("udpBlocked")
 def udp_blocked_one_way(mesh: Mesh) -> Iterator[Overcome]:
-    with mesh.link(f"set {EAST} {EUROPE} --one-way --udp blocked"), mesh.load(EUROPE, "productpage", "/health"):
+    with mesh.link(f"set {EAST} {EUROPE} --one-way --udp blocked"), mesh.calling(EUROPE, "productpage", "/health"):
         yield None
 
 
@@ -186,13 +188,13 @@ def away_4_of_10(mesh: Mesh) -> Iterator[Overcome]:
 @failure("reinstalled", is_final=True)
 def reinstalled(mesh: Mesh) -> Iterator[Overcome]:
     """It is the first cluster, which `isthmus status` asks first."""
-    mesh.isthmus(f"cluster kill {EAST}")
-    (mesh.directory(EAST) / "federation.key").unlink()
-    for directory in mesh.directory(EAST).iterdir():
+    mesh.kill_processes(EAST)
+    (mesh.path(EAST) / "federation.key").unlink()
+    for directory in mesh.path(EAST).iterdir():
         if directory.is_dir() and directory.name not in ("config", "run", "enrol"):
             shutil.rmtree(directory)
             directory.mkdir()
-    mesh.isthmus(f"cluster start {EAST}")
+    mesh.start_processes(EAST)
     yield None
 
 
@@ -212,12 +214,12 @@ def address_changed_peer_dials_out(mesh: Mesh) -> Iterator[Overcome]:
 @failure("diskFull", clusters=2, is_final=True)
 def full_disk(mesh: Mesh) -> Iterator[Overcome]:
     with mesh.small_disk(WEST), contextlib.ExitStack() as exports:
-        wait_until(mesh.is_healthy, 45)
-        with contextlib.suppress(OSError), (mesh.directory(WEST) / "filler").open("wb", buffering=0) as filler:
+        holds_within(mesh.is_healthy, 45, pause=1)
+        with contextlib.suppress(OSError), (mesh.path(WEST) / "filler").open("wb", buffering=0) as filler:
             for _ in range(1000):
                 filler.write(bytes(1 << 16))
         # The member stops at a write that needs more space.
         for number in range(40):
             exports.enter_context(mesh.export(EAST, f"more-{number}", "echo"))
-        wait_until(lambda: "No space left" in mesh.isthmus("status"), 15)
+        holds_within(lambda: "No space left" in mesh.isthmus("status"), 15, pause=1)
         yield None

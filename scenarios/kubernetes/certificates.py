@@ -4,7 +4,8 @@ cluster, and four files in the Secret `cacerts`."""
 import tempfile
 from pathlib import Path
 
-from kube import Cluster, run
+from scenarios.harness import run
+from scenarios.kubernetes.kube import Cluster
 
 SECRET = "cacerts"
 FILES = ["ca-cert.pem", "ca-key.pem", "root-cert.pem", "cert-chain.pem"]

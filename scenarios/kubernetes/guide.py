@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from kube import ROOT, Cluster, Failed, eventually, run
-from mesh import Mesh
+from scenarios.harness import ROOT, Failed, eventually, run
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import Mesh
 
 # The commands of the guides wait for up to ten minutes themselves.
 STEP_SECONDS = 1500

@@ -1,70 +1,21 @@
-"""A cluster as kubectl and helm reach it, the `isthmus` command, and waiting for things to happen."""
+"""A cluster as kubectl and helm reach it, and the `isthmus` command."""
 
 import json
-import os
 import re
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
 
-ROOT = Path(__file__).resolve().parents[2]
+from scenarios.harness import ROOT, Failed, Json, run
+
 BED = ROOT / "scenarios/kubernetes/testbed"
-# An object of Kubernetes, or any other parsed JSON.
-Json = Any
-T = TypeVar("T")
 
 # What kubectl prints when the API server had no time to begin with a request.
 API_SERVER_BUSY = re.compile(
     "connection refused|TLS handshake timeout|error dialing backend|currently unable to handle the request|"
     "etcdserver: (request timed out|leader changed)"
 )
-
-
-class Failed(Exception):
-    """A command failed, or something that was waited for did not happen."""
-
-
-class Skipped(Exception):
-    """A story cannot run with the options that were given. The message says what the story needs."""
-
-
-def run(
-    command: Sequence[object],
-    text: str | None = None,
-    environment: Mapping[str, str] | None = None,
-    timeout: float = 420,
-    directory: Path = ROOT,
-) -> str:
-    """Runs a command and returns its output. The timeout is longer than those that the commands get as arguments."""
-    words = [str(part) for part in command]
-    try:
-        ran = subprocess.run(
-            words, input=text, capture_output=True, text=True, timeout=timeout, cwd=directory, env=os.environ | (environment or {})
-        )
-    except subprocess.TimeoutExpired as error:
-        raise Failed(f"{' '.join(words)}: not within {timeout} s") from error
-    if ran.returncode:
-        raise Failed(f"{' '.join(words)}: {ran.stdout[-2000:]}{ran.stderr[-2000:]}".strip())
-    return ran.stdout
-
-
-def eventually(what: str, check: Callable[[], T], seconds: float = 180, pause: float = 0.3) -> T:
-    """Calls `check` until it returns something true, and returns that. `pause` is the time between two calls."""
-    until, last = time.monotonic() + seconds, None
-    while True:
-        try:
-            found = check()
-            if found:
-                return found
-            last = repr(found)
-        except (Failed, json.JSONDecodeError, KeyError, IndexError) as error:
-            last = str(error)
-        if time.monotonic() > until:
-            raise Failed(f"{what}: not within {seconds} s; last: {last}")
-        time.sleep(pause)
 
 
 class Cluster:

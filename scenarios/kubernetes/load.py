@@ -3,7 +3,8 @@
 import collections
 import json
 
-from kube import ROOT, Cluster, Failed, Json, eventually
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
 
 NAMESPACE = "bookinfo"
 RESULTS = "/tmp/results"

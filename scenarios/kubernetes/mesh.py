@@ -3,8 +3,9 @@
 import argparse
 import re
 
-from kube import ROOT, Cluster, Failed, Isthmus, Skipped
-from load import Load
+from scenarios.harness import ROOT, Failed, Skipped
+from scenarios.kubernetes.kube import Cluster, Isthmus
+from scenarios.kubernetes.load import Load
 
 SYSTEM, SHOP = "isthmus-system", "bookinfo"
 BOOKINFO = ROOT / "deploy/examples/kubernetes"

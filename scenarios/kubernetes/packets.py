@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from kube import BED, Cluster, Failed
+from scenarios.harness import Failed
+from scenarios.kubernetes.kube import BED, Cluster
 
 # A TLS connection begins with a handshake record of version 3.x.
 TLS_HANDSHAKE = b"\x16\x03"

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from kube import BED, Failed, Json, eventually, run
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import BED
 
 IMAGE = "localhost/traffic:1"
 # What the program sends to a TCP server.

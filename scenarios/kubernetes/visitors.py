@@ -10,7 +10,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from resolvers import HOST, RESOLVERS, Resolvers
+from scenarios.kubernetes.resolvers import HOST, RESOLVERS, Resolvers
 
 # The time between two visitors of one resolver.
 INTERVAL = 0.25

@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import Json
-from servers import Prometheus
+from scenarios.harness import Json
+from scenarios.monitoring.servers import Prometheus
 
 Choice = dict[str, str]
 BUILT_IN: Choice = {"__rate_interval": "1m", "__interval": "15s", "__range": "5m"}

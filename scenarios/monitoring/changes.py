@@ -3,10 +3,11 @@
 import json
 from pathlib import Path
 
-from kube import Cluster, Json, eventually
-from mesh import SHOP, SYSTEM
-from servers import Prometheus
-from stories.dashboard import call, expect, opened
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM
+from scenarios.kubernetes.stories.dashboard import call, expect, opened
+from scenarios.monitoring.servers import Prometheus
 
 
 def apply(cluster: Cluster, api_version: str, kind: str, spec: Json) -> None:

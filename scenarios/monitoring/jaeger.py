@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S sh -c 'exec "${0%/*}/../python" "$0" "$@"'
 """A real Jaeger must show a request for Bookinfo's product page as one trace over two clusters, with correct parents.
 
 It runs once for each of OTLP over gRPC, OTLP over HTTP, and Zipkin. Needs curl and the binary that `cargo build` makes."""
@@ -14,14 +14,12 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "kubernetes"))
-
-from kube import ROOT, Failed, Json, eventually, run
-from servers import free_port, get_json, go_build, running
+from scenarios.harness import EAST, PROXY_PORT, ROOT, WEST, Failed, Json, LocalMesh, eventually, run
+from scenarios.monitoring.servers import free_port, get_json, go_build, running
 
 PACKAGE, VERSION = "github.com/jaegertracing/jaeger/cmd/jaeger", "v1.75.0"
 FIRST_NUMBER = 230
-CLUSTERS = ["us-east", "us-west"]
+CLUSTERS = [EAST, WEST]
 PAGE = "http://productpage.bookinfo.svc.cluster.local:9080/productpage"
 # From the root to a leaf. `details` runs only in us-west.
 EXPECTED = [
@@ -67,17 +65,16 @@ def start_jaeger(program: Path, ports: dict[str, int], work: Path, stack: ExitSt
     return api
 
 
-def configure(mesh: Path, protocol: str, port: int) -> None:
+def configure(mesh: LocalMesh, protocol: str, port: int) -> None:
     """Traces every request, and waits until all sidecars do."""
     collector = {"service": "127.0.0.1", "port": port} | ({"http": {}} if protocol == "http" else {})
     provider = {"name": "otlp", "zipkin" if protocol == "zipkin" else "opentelemetry": collector}
     spec = {"meshConfig": {"extensionProviders": [provider]}}
     operator = json.dumps({"apiVersion": "install.istio.io/v1alpha1", "kind": "IstioOperator", "spec": spec})
     tracing = (ROOT / "deploy/examples/telemetry/tracing.yaml").read_text()
-    for cluster in CLUSTERS:
-        (mesh / f"clusters/{cluster}/config/telemetry.yaml").write_text(f"{tracing}---\n{operator}\n")
+    mesh.write_config(CLUSTERS, "telemetry", f"{tracing}---\n{operator}\n")
     # The addresses of workloads have a third number of 11 or more.
-    for target in re.findall(r"127\.\d+\.\d\d+\.1(?=:15020)", (mesh / "prometheus.yaml").read_text()):
+    for target in re.findall(r"127\.\d+\.\d\d+\.1(?=:15020)", (mesh.state / "prometheus.yaml").read_text()):
         eventually(f"{target} traces", lambda: str(port) in str(get_json(f"http://{target}:15000/config_dump")["telemetry/*"]))
 
 
@@ -110,13 +107,13 @@ def find_trace(api: str, request_id: str) -> list[list[Span]]:
 def check(binary: Path, jaeger: Path, work: Path, stack: ExitStack) -> None:
     ports = {name: free_port() for name in ["grpc", "http", "zipkin", "query"]}
     api = start_jaeger(jaeger, ports, work, stack)
-    isthmus = [binary, "--state-dir", work / "mesh"]
-    run([*isthmus, "up", "--detach", "--no-ingress", "--clusters", len(CLUSTERS), "--first-number", FIRST_NUMBER])
-    stack.callback(run, [*isthmus, "down"])
+    mesh = LocalMesh(binary, work / "mesh")
+    stack.enter_context(mesh.running("--no-ingress", "--clusters", len(CLUSTERS), first_number=FIRST_NUMBER))
+    proxy = f"{mesh.address(EAST, 'curl')}:{PROXY_PORT}"
     for protocol in ["grpc", "http", "zipkin"]:
-        configure(work / "mesh", protocol, ports[protocol])
+        configure(mesh, protocol, ports[protocol])
         request_id = str(uuid.uuid4())
-        run(["curl", "-sSf", "--noproxy", "", "-x", f"127.{FIRST_NUMBER}.11.1:15080", "-H", f"x-request-id: {request_id}", PAGE])
+        run(["curl", "-sSf", "--noproxy", "", "-x", proxy, "-H", f"x-request-id: {request_id}", PAGE])
         print(f"{protocol}:")
         for path in eventually("Jaeger has the whole trace", lambda: find_trace(api, request_id), seconds=60):
             print(f"{'  ' * len(path)}{path[-1].description}, {path[-1].milliseconds:.1f} ms", flush=True)

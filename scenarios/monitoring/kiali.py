@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from kube import ROOT, Cluster, Failed, Json, eventually
-from mesh import SHOP
-from servers import Prometheus, free_port, get_json, go_build, running
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP
+from scenarios.monitoring.servers import Prometheus, free_port, get_json, go_build, running
 
 MODULE, VERSION = "github.com/kiali/kiali", "v1.82.0"
 # Kiali waits for all of Istio's kinds. A cluster that had Istio has their definitions.

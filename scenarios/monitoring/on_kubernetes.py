@@ -5,11 +5,12 @@ import tarfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from changes import apply
-from kube import ROOT, Cluster, Failed, Isthmus, Json, eventually, run
-from mesh import SHOP
-from servers import Prometheus, free_port, running
-from stories.install import volume
+from scenarios.harness import ROOT, Failed, Json, eventually, run
+from scenarios.kubernetes.kube import Cluster, Isthmus
+from scenarios.kubernetes.mesh import SHOP
+from scenarios.kubernetes.stories.install import volume
+from scenarios.monitoring.changes import apply
+from scenarios.monitoring.servers import Prometheus, free_port, running
 
 NAMES = ("mon-east", "mon-west")
 IMAGE, CLIENT_IMAGE = "localhost/isthmus:monitoring", "localhost/box:1"

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from kube import Failed, Json, eventually, run
+from scenarios.harness import Failed, Json, eventually, run
 
 
 def go_build(package: str, version: str, work: Path) -> Path:

@@ -5,11 +5,11 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-from disks import Disks
-from first_team import CALL_SECONDS, FirstTeam
-from local_mesh import CLUSTERS, EAST, NAMESPACE, Failed, eventually
-from services import HttpService
-from steps import Steps
+from scenarios.harness import CLUSTERS, EAST, NAMESPACE, Failed, eventually_async
+from scenarios.promises.disks import Disks
+from scenarios.promises.first_team import CALL_SECONDS, FirstTeam
+from scenarios.promises.services import HttpService
+from scenarios.promises.steps import Steps
 
 WIKI_PORT = 21009
 FULL_SECONDS = 4
@@ -55,7 +55,7 @@ class DiskSteps:
             else:
                 await self.expect_served(self.steps.shop, cluster, f"after a restart of {cluster} on a full disk")
                 return
-        await self.mesh.isthmus("cluster", "start", cluster)
+        await self.mesh.isthmus_async("cluster", "start", cluster)
 
     async def switch_on_a_full_disk(self) -> None:
         """The cluster that cannot store the switchover then restarts, and must not become a second writer."""
@@ -66,11 +66,11 @@ class DiskSteps:
         async with self.full(cluster):
             switchover = asyncio.create_task(self.steps.switch(database, to))
             await asyncio.wait([switchover], timeout=COMMAND_SECONDS)
-            await self.mesh.isthmus("cluster", "kill", cluster)
-        await self.mesh.isthmus("cluster", "start", cluster)
+            await self.mesh.isthmus_async("cluster", "kill", cluster)
+        await self.mesh.isthmus_async("cluster", "start", cluster)
         with contextlib.suppress(Failed):
             await switchover
-        await eventually(f"the switchover to {to}", lambda: self.steps.switch(database, to))
+        await eventually_async(f"the switchover to {to}", lambda: self.steps.switch(database, to))
 
     async def expose_on_a_full_disk(self) -> None:
         """A change of an exposed server may be refused, but then the server stays exposed."""
@@ -81,23 +81,23 @@ class DiskSteps:
         expose = ["expose", wiki.name, "--namespace", NAMESPACE, "--cluster", cluster]
         options = ["--address", self.mesh.address(cluster, "reviews"), "--port", f"{wiki.port}/http", "--export"]
         with contextlib.closing(server):
-            await self.mesh.isthmus(*expose, *options)
+            await self.mesh.isthmus_async(*expose, *options)
             await self.expect_served(wiki, cluster, "after `isthmus expose`")
             async with self.full(cluster):
                 with contextlib.suppress(Failed):
-                    await self.mesh.isthmus(*expose, *options, "--health-interval", "2s")
+                    await self.mesh.isthmus_async(*expose, *options, "--health-interval", "2s")
             await self.expect_served(wiki, cluster, f"after `isthmus expose` on the full disk of {cluster}")
             # If the server is no longer exposed, that has been reported.
             with contextlib.suppress(Failed):
-                await self.mesh.isthmus(*expose, "--remove")
+                await self.mesh.isthmus_async(*expose, "--remove")
 
     async def provide_disk(self, cluster: str) -> None:
         print(f"     at {cluster}", flush=True)
         self.steps.disturbed.add(cluster)
         if cluster not in self.disks.mounted:
-            await self.mesh.isthmus("cluster", "kill", cluster)
+            await self.mesh.isthmus_async("cluster", "kill", cluster)
             self.disks.mount(cluster)
-            await self.mesh.isthmus("cluster", "start", cluster)
+            await self.mesh.isthmus_async("cluster", "start", cluster)
         await self.first_team.until_served()
 
     @contextlib.asynccontextmanager
@@ -113,6 +113,6 @@ class DiskSteps:
                 raise Failed(f"calls to {service.host} fail")
 
         try:
-            await eventually(f"{service.name} is served in {cluster}", attempt, SERVED_WITHIN_SECONDS)
+            await eventually_async(f"{service.name} is served in {cluster}", attempt, SERVED_WITHIN_SECONDS)
         except Failed as failure:
             self.first_team.report(f"{circumstance}, {failure}")

@@ -8,9 +8,9 @@ import subprocess
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
-from local_mesh import Mesh
-
-from benches.outages.namespaces import LIBC
+from scenarios.harness import run
+from scenarios.harness.namespaces import LIBC
+from scenarios.promises.mesh import Mesh
 
 CLONE_NEWNS = 0x20000
 # A tmpfs takes only the memory that its files need.
@@ -23,10 +23,6 @@ REFILL_SECONDS = 0.05
 def unshare_mounts() -> bool:
     """Moves this process into a mount namespace of its own, and returns whether that is allowed. Call it before any thread starts."""
     return LIBC.unshare(CLONE_NEWNS) == 0 and subprocess.run(["mount", "--make-rslave", "/"], check=False).returncode == 0
-
-
-def run(*command: object) -> None:
-    subprocess.run([str(word) for word in command], check=True)
 
 
 async def keep_full(filler: Path) -> None:
@@ -46,31 +42,31 @@ class Disks:
         self.mounted: set[str] = set()
 
     def original(self, cluster: str) -> Path:
-        return self.mesh.folder / f"{cluster}-before-its-disk"
+        return self.mesh.state / f"{cluster}-before-its-disk"
 
     def mount(self, cluster: str) -> None:
         """Moves the files of a stopped cluster to a disk. Its manifests stay writable, as those of an API server do."""
         folder = self.mesh.path(cluster)
         original = folder.rename(self.original(cluster))
         folder.mkdir()
-        run("mount", "-t", "tmpfs", "-o", f"size={ROOMY_BYTES}", "disk", folder)
+        run(["mount", "-t", "tmpfs", "-o", f"size={ROOMY_BYTES}", "disk", folder])
         self.mounted.add(cluster)
-        run("cp", "--archive", f"{original}/.", folder)
-        run("mount", "--bind", original / "config", folder / "config")
+        run(["cp", "--archive", f"{original}/.", folder])
+        run(["mount", "--bind", original / "config", folder / "config"])
 
     def unmount(self) -> None:
         """Leaves a copy of each disk in its place, for whoever looks into a failure."""
         for cluster in self.mounted:
             folder = self.mesh.path(cluster)
             copy = folder.with_suffix(".copy")
-            run("cp", "--archive", folder, copy)
-            run("umount", "--lazy", folder)
+            run(["cp", "--archive", folder, copy])
+            run(["umount", "--lazy", folder])
             copy.rename(folder)
 
     @contextlib.asynccontextmanager
     async def full(self, cluster: str) -> AsyncIterator[None]:
         folder = self.mesh.path(cluster)
-        run("mount", "-o", f"remount,size={shutil.disk_usage(folder).used + FILLER_BYTES}", folder)
+        run(["mount", "-o", f"remount,size={shutil.disk_usage(folder).used + FILLER_BYTES}", folder])
         filling = asyncio.create_task(keep_full(folder / "filler"))
         try:
             # The task fills the disk before it first waits.
@@ -79,7 +75,7 @@ class Disks:
         finally:
             filling.cancel()
             (folder / "filler").unlink()
-            run("mount", "-o", f"remount,size={ROOMY_BYTES}", folder)
+            run(["mount", "-o", f"remount,size={ROOMY_BYTES}", folder])
 
     def broken_files(self, cluster: str) -> Iterator[str]:
         """Yields the stored files that are empty, are cut short, or were set aside as damaged."""

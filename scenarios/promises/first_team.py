@@ -3,9 +3,9 @@
 import asyncio
 import time
 
-from history import History
-from local_mesh import CLUSTERS, EAST, Failed, eventually
-from services import PublicService, Service
+from scenarios.harness import CLUSTERS, EAST, Failed, eventually_async
+from scenarios.promises.history import History
+from scenarios.promises.services import PublicService, Service
 
 # A call fails only if it is refused or hangs, and not because the machine is busy.
 CALL_SECONDS = 10
@@ -39,7 +39,7 @@ class FirstTeam:
             if failure := await self.failure(SETTLED_AFTER_SECONDS):
                 raise Failed(failure)
 
-        await eventually("the first team is served", attempt)
+        await eventually_async("the first team is served", attempt)
 
     async def expect_no_harm(self, circumstance: str, seconds: float) -> None:
         if failure := await self.failure(seconds):

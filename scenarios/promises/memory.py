@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from local_mesh import Failed, Mesh
+from scenarios.harness import Failed
+from scenarios.promises.mesh import Mesh
 
 # The table divides the run into so many periods.
 PERIODS = 6
@@ -41,7 +42,7 @@ class Memory:
         self.seconds = time.monotonic() - self.began
         # The checks of the history report a status that fails.
         with contextlib.suppress(Failed):
-            status = json.loads(await self.mesh.isthmus("status", "-o", "json"))
+            status = json.loads(await self.mesh.isthmus_async("status", "-o", "json"))
             processes = next(one["processes"] for one in status["clusters"] if one["name"] == self.cluster)
             for process in processes:
                 mebibytes = anonymous_mebibytes(process["pid"])

@@ -5,9 +5,9 @@ import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
-from history import History
-from local_mesh import PATIENCE, Failed, eventually
-from transfers import Pace, Transfer, TransferService
+from scenarios.harness import PATIENCE, Failed, eventually_async
+from scenarios.promises.history import History
+from scenarios.promises.transfers import Pace, Transfer, TransferService
 
 # In this time, the senders fill the buffers in front of the slow and the stalled readers.
 FILL_SECONDS = 2
@@ -55,7 +55,7 @@ async def open_streams(history: History, cluster: str, kinds: list[Kind], fault:
         async def attempt() -> None:
             streams.append(await open_stream(cluster, kind, finishing))
 
-        await eventually(f"{kind} begins", attempt)
+        await eventually_async(f"{kind} begins", attempt)
 
     try:
         await asyncio.gather(*(begin(kind) for kind in kinds))

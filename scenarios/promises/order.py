@@ -4,11 +4,11 @@ import itertools
 import random
 from collections.abc import Awaitable, Callable, Iterator
 
-from disk_steps import DiskSteps
-from local_mesh import Failed
-from steps import Steps
-from stream_steps import StreamSteps
-from team_steps import TeamSteps
+from scenarios.harness import Failed
+from scenarios.promises.disk_steps import DiskSteps
+from scenarios.promises.steps import Steps
+from scenarios.promises.stream_steps import StreamSteps
+from scenarios.promises.team_steps import TeamSteps
 
 Step = Callable[[], Awaitable[None]]
 

@@ -8,8 +8,9 @@ import struct
 import time
 from collections.abc import Iterable, Sequence
 
-from history import Call, Delivery, History
-from local_mesh import CLUSTERS, EAST, NAMESPACE, Json, Mesh
+from scenarios.harness import CLUSTERS, EAST, NAMESPACE, JsonObject
+from scenarios.promises.history import Call, Delivery, History
+from scenarios.promises.mesh import Mesh
 
 Reader = asyncio.StreamReader
 Writer = asyncio.StreamWriter
@@ -33,7 +34,7 @@ class Service:
         self.port = port
         self.host = f"{name}.{NAMESPACE}.svc.clusterset.local"
         # The script of `--promote` writes the name of the primary there. Without that file, all servers are equal.
-        self.primary_file = mesh.folder / f"primary-of-{name}"
+        self.primary_file = mesh.state / f"primary-of-{name}"
 
     def primary(self) -> str | None:
         return self.primary_file.read_text().strip() if self.primary_file.exists() else None
@@ -43,7 +44,7 @@ class Service:
         self.mesh.apply(clusters, "Service", self.name, spec)
         self.mesh.apply(clusters, "ServiceExport", self.name, {})
 
-    def apply_policy(self, clusters: Iterable[str], spec: Json, suffix: str = "") -> None:
+    def apply_policy(self, clusters: Iterable[str], spec: JsonObject, suffix: str = "") -> None:
         self.mesh.apply(clusters, "FailoverPolicy", self.name + suffix, {"services": {"names": [self.name]}, **spec})
 
     def make_single_active(self) -> None:
@@ -56,7 +57,8 @@ class Service:
             with contextlib.closing(writer), contextlib.suppress(*BROKEN, asyncio.CancelledError):
                 await self.answer(cluster, reader, writer)
 
-        return await asyncio.start_server(serve, sock=self.mesh.listen(cluster, "reviews", self.port))
+        listener = self.mesh.listen(cluster, self.mesh.address(cluster, "reviews"), self.port)
+        return await asyncio.start_server(serve, sock=listener)
 
     def deliver(self, number: int, cluster: str) -> None:
         self.history.deliveries.append(Delivery(number, cluster, self.primary() in (None, cluster)))

@@ -7,9 +7,10 @@ import shutil
 import time
 from collections.abc import Awaitable, Callable
 
-from history import NAMED_AFTER, Hold
-from local_mesh import CLUSTERS, EAST, NAMESPACE, Failed, Mesh, eventually
-from services import HttpService, Service
+from scenarios.harness import CLUSTERS, EAST, NAMESPACE, Failed, eventually_async
+from scenarios.promises.history import NAMED_AFTER, Hold
+from scenarios.promises.mesh import Mesh
+from scenarios.promises.services import HttpService, Service
 
 
 class Steps:
@@ -46,7 +47,7 @@ class Steps:
         except Failed as failure:
             print(f"     {str(failure)[-150:]}")
         await fault
-        await eventually(f"the switchover to {to}", lambda: self.switch(database, to))
+        await eventually_async(f"the switchover to {to}", lambda: self.switch(database, to))
 
     async def hold_while_clients_give_up(self) -> None:
         database = self.dice.choice(self.databases)
@@ -58,12 +59,12 @@ class Steps:
         if self.dice.random() < 0.5:
             await self.switch(database, to)
         else:
-            await self.mesh.isthmus("switchover", f"{database.name}.{NAMESPACE}", "--abort")
+            await self.mesh.isthmus_async("switchover", f"{database.name}.{NAMESPACE}", "--abort")
 
     async def lose_the_active_cluster(self) -> None:
         lost = self.dice.choice(self.databases).primary() or EAST
         await self.lose(lost)
-        await self.mesh.isthmus("cluster", "start", lost)
+        await self.mesh.isthmus_async("cluster", "start", lost)
 
     async def rebuild_a_cluster(self) -> None:
         lost = self.dice.choice(self.mesh.targets)
@@ -78,13 +79,13 @@ class Steps:
         database = self.dice.choice(self.databases)
         old = database.primary() or EAST
         records = self.mesh.path(old, "control", "active-clusters.json")
-        backup = self.mesh.folder / "backup.json"
+        backup = self.mesh.state / "backup.json"
         shutil.copy(records, backup)
         await self.switch(database, self.standby_of(database))
         self.disturbed.add(old)
-        await self.mesh.isthmus("cluster", "kill", old)
+        await self.mesh.isthmus_async("cluster", "kill", old)
         shutil.copy(backup, records)
-        await self.mesh.isthmus("cluster", "start", old)
+        await self.mesh.isthmus_async("cluster", "start", old)
 
     async def reinstall(self) -> None:
         database = self.dice.choice(self.databases)
@@ -109,9 +110,9 @@ class Steps:
         new = self.dice.choice(CLUSTERS)
 
         async def attempt() -> None:
-            await self.mesh.isthmus("cluster", "operators", new, "--at", await self.mesh.operator(new), "--yes")
+            await self.mesh.isthmus_async("cluster", "operators", new, "--at", await self.mesh.operator(new), "--yes")
 
-        await eventually(f"{new} administers", attempt)
+        await eventually_async(f"{new} administers", attempt)
         await asyncio.sleep(3)
 
     async def fault(self) -> None:
@@ -142,11 +143,11 @@ class Steps:
 
     async def lose(self, lost: str) -> None:
         self.disturbed.add(lost)
-        await self.mesh.isthmus("cluster", "kill", lost)
+        await self.mesh.isthmus_async("cluster", "kill", lost)
         for database in self.databases:
             if database.primary() == lost:
                 to = self.standby_of(database)
-                await eventually(f"the forced switchover to {to}", lambda: self.switch(database, to, "--force"))
+                await eventually_async(f"the forced switchover to {to}", lambda: self.switch(database, to, "--force"))
 
     def standby_of(self, database: Service) -> str:
         return self.dice.choice([cluster for cluster in self.mesh.targets if cluster != database.primary()])
@@ -154,7 +155,7 @@ class Steps:
     async def switch(self, database: Service, to: str, *options: str) -> None:
         file = shlex.quote(str(database.primary_file))
         promote = f"echo $ISTHMUS_TO >{file}.new && mv {file}.new {file}"
-        await self.mesh.isthmus("switchover", f"{database.name}.{NAMESPACE}", "--to", to, "--promote", promote, *options)
+        await self.mesh.isthmus_async("switchover", f"{database.name}.{NAMESPACE}", "--to", to, "--promote", promote, *options)
 
     async def until_served(self) -> None:
         """Waits until the clients of all clusters write at the primaries, without any further command."""
@@ -162,8 +163,8 @@ class Steps:
         async def is_served(database: Service) -> None:
             servers = await asyncio.gather(*(database.call(cluster, 10) for cluster in CLUSTERS))
             if set(servers) != {database.primary()}:
-                raise Failed(f"{servers} answer\n{await self.mesh.isthmus('switchover', f'{database.name}.{NAMESPACE}')}")
+                raise Failed(f"{servers} answer\n{await self.mesh.isthmus_async('switchover', f'{database.name}.{NAMESPACE}')}")
 
         for database in self.databases:
-            await eventually(f"{database.primary()} serves {database.name}", lambda: is_served(database))
+            await eventually_async(f"{database.primary()} serves {database.name}", lambda: is_served(database))
         self.disturbed.clear()

@@ -13,10 +13,11 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-from history import History
-from local_mesh import CLUSTERS, EAST, EUROPE, WEST, Mesh
-from open_streams import Kind, open_streams
-from transfers import Pace, TransferService
+from scenarios.harness import CLUSTERS, EAST, EUROPE, WEST
+from scenarios.promises.history import History
+from scenarios.promises.mesh import Mesh
+from scenarios.promises.open_streams import Kind, open_streams
+from scenarios.promises.transfers import Pace, TransferService
 
 # The longest outage leaves the commands of a busy machine 10 s until the outage timeout.
 OUTAGE_SECONDS = (10, 10, 25, 50)
@@ -115,7 +116,7 @@ class StreamSteps:
     async def restart(self, cluster: str) -> None:
         for gateway in self.mesh.gateways:
             await asyncio.sleep(1)
-            await self.mesh.isthmus("cluster", "restart", cluster, "--only", gateway)
+            await self.mesh.isthmus_async("cluster", "restart", cluster, "--only", gateway)
 
     async def outage(self) -> None:
         seconds = self.dice.choice(OUTAGE_SECONDS)
@@ -123,9 +124,9 @@ class StreamSteps:
         print(f"     link cut {' '.join(link)} for {seconds} s")
         # The status cannot hear of the clients behind a cut.
         self.disturbed.update(CLUSTERS)
-        await self.mesh.isthmus("link", "cut", *link)
+        await self.mesh.isthmus_async("link", "cut", *link)
         await asyncio.sleep(seconds)
-        await self.mesh.isthmus("link", "heal")
+        await self.mesh.isthmus_async("link", "heal")
 
     async def link_changes(self) -> None:
         """Changes each property of the link once. The changes add up."""
@@ -133,6 +134,6 @@ class StreamSteps:
         for choices in self.dice.sample(LINK_CHANGES, len(LINK_CHANGES)):
             change = self.dice.choice(choices)
             print(f"     link set {change}")
-            await self.mesh.isthmus("link", "set", EAST, self.client, *change.split())
+            await self.mesh.isthmus_async("link", "set", EAST, self.client, *change.split())
             await asyncio.sleep(4)
-        await self.mesh.isthmus("link", "heal")
+        await self.mesh.isthmus_async("link", "heal")

@@ -8,8 +8,8 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-import local_mesh
-from local_mesh import CLUSTERS, NAMESPACE, Json
+from scenarios import harness
+from scenarios.harness import CLUSTERS, NAMESPACE, JsonObject
 
 TEAM = "blogs"
 NAMES = ("posts", "ledger", "orders", "records", "shop", "site")
@@ -20,41 +20,41 @@ WRONG_VALUES: tuple[Any, ...] = (None, -1, 1 << 40, True, "", "no such value", "
 REFUSING_SCRIPT = 'function envoy_on_request(handle) handle:respond({[":status"] = "401"}, "no") end'
 
 
-def manifest(kind: str, name: str, spec: Json) -> Json:
-    return local_mesh.manifest(kind, name, spec, TEAM)
+def manifest(kind: str, name: str, spec: JsonObject) -> JsonObject:
+    return harness.manifest(kind, name, spec, TEAM)
 
 
-def gateway(name: str, host: str) -> Json:
+def gateway(name: str, host: str) -> JsonObject:
     """Returns a Gateway of the Gateway API. Without Kubernetes, it shares the cluster's ingress with all other Gateways."""
     listener = {"name": "http", "port": 80, "protocol": "HTTP", "hostname": host}
     spec = {"gatewayClassName": "isthmus", "listeners": [listener]}
     return manifest("Gateway", name, spec) | {"apiVersion": "gateway.networking.k8s.io/v1"}
 
 
-def own_gateway() -> Json:
+def own_gateway() -> JsonObject:
     return gateway(OWN_GATEWAY["name"], f"*.own.{TEAM}.test")
 
 
-def istio_gateway(name: str, hosts: list[str]) -> Json:
+def istio_gateway(name: str, hosts: list[str]) -> JsonObject:
     server = {"port": {"number": 80, "name": "http", "protocol": "HTTP"}, "hosts": hosts}
     return manifest("Gateway", name, {"selector": INGRESS, "servers": [server]})
 
 
-def public_route(name: str, hosts: list[str]) -> Json:
+def public_route(name: str, hosts: list[str]) -> JsonObject:
     return manifest("VirtualService", name, {"hosts": hosts, "gateways": [name], "http": [{"directResponse": {"status": 200}}]})
 
 
-def service(name: str, port: int) -> Json:
+def service(name: str, port: int) -> JsonObject:
     return manifest("Service", name, {"selector": {"app": "reviews"}, "ports": [{"name": "http", "port": port}]})
 
 
-def labels(dice: random.Random) -> Json:
+def labels(dice: random.Random) -> JsonObject:
     return dice.choice([{"app": "posts"}, {"app": "reviews"}, {"app": "curl"}, INGRESS])
 
 
-def target(dice: random.Random) -> Json:
+def target(dice: random.Random) -> JsonObject:
     """Returns the fields that say what a policy applies to."""
-    targets: list[Json] = [
+    targets: list[JsonObject] = [
         {},
         {"selector": {"matchLabels": labels(dice)}},
         {"targetRefs": [{"group": "", "kind": "Service", "name": dice.choice(NAMES)}]},
@@ -63,10 +63,10 @@ def target(dice: random.Random) -> Json:
     return dice.choices(targets, weights=[1, 1, 1, 3])[0]
 
 
-def plausible_objects(dice: random.Random) -> list[Json]:
+def plausible_objects(dice: random.Random) -> list[JsonObject]:
     """Returns at least one object of each kind. Most are valid. The others ask for what the mesh refuses, such as a WasmPlugin."""
 
-    def one(kind: str, *specs: Json) -> Json:
+    def one(kind: str, *specs: JsonObject) -> JsonObject:
         return manifest(kind, dice.choice(NAMES), dice.choice(specs))
 
     name = dice.choice(NAMES)
@@ -87,7 +87,7 @@ def plausible_objects(dice: random.Random) -> list[Json]:
         "typed_config": {"@type": "type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua", "inlineCode": REFUSING_SCRIPT},
     }
     patch = {"applyTo": "HTTP_FILTER", "patch": {"operation": "INSERT_FIRST", "value": dice.choice([rbac, lua])}}
-    filter_targets: list[Json] = [{"workloadSelector": {"labels": labels(dice)}}, {"targetRefs": [OWN_GATEWAY]}]
+    filter_targets: list[JsonObject] = [{"workloadSelector": {"labels": labels(dice)}}, {"targetRefs": [OWN_GATEWAY]}]
     key_set = '{"keys": [{"kty": "oct", "alg": "HS256", "k": "YmxvZ3MtYmxvZ3MtYmxvZ3MtYmxvZ3MtYmxvZ3MtYmxvZ3M"}]}'
     return [
         service(name, port),
@@ -122,7 +122,7 @@ def plausible_objects(dice: random.Random) -> list[Json]:
     ]
 
 
-def fields(value: Any) -> Iterator[tuple[Json, str]]:
+def fields(value: Any) -> Iterator[tuple[JsonObject, str]]:
     """Yields each key at any depth, with the mapping that has it."""
     if isinstance(value, dict):
         for key, child in value.items():
@@ -133,17 +133,17 @@ def fields(value: Any) -> Iterator[tuple[Json, str]]:
             yield from fields(child)
 
 
-def with_mistake(original: Json, dice: random.Random) -> Json:
+def with_mistake(original: JsonObject, dice: random.Random) -> JsonObject:
     """Returns a copy in which one field is missing, is misspelt, or has a wrong value. A few such copies are still valid."""
     broken = copy.deepcopy(original)
     mapping, key = dice.choice(list(fields(broken["spec"])) or [(broken, "spec")])
     value = mapping.pop(key)
-    replacements: list[Json] = [{}, {f"{key}z": value}, {key: dice.choice(WRONG_VALUES)}]
+    replacements: list[JsonObject] = [{}, {f"{key}z": value}, {key: dice.choice(WRONG_VALUES)}]
     mapping.update(dice.choices(replacements, weights=[1, 1, 3])[0])
     return broken
 
 
-def random_objects(dice: random.Random) -> list[Json]:
+def random_objects(dice: random.Random) -> list[JsonObject]:
     """Returns objects of each kind, with and without a mistake, in random order."""
     objects = plausible_objects(dice) + [with_mistake(one, dice) for one in plausible_objects(dice)]
     return dice.sample(objects, len(objects))

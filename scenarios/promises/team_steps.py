@@ -8,11 +8,12 @@ import json
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
-import team_limits
-from first_team import CALL_SECONDS, FirstTeam
-from local_mesh import CLUSTERS, EAST, Failed, Json, Mesh, eventually
-from services import HttpService, PublicService
-from team_objects import TEAM, own_gateway, random_objects
+from scenarios.harness import CLUSTERS, EAST, Failed, JsonObject, eventually_async
+from scenarios.promises import team_limits
+from scenarios.promises.first_team import CALL_SECONDS, FirstTeam
+from scenarios.promises.mesh import Mesh
+from scenarios.promises.services import HttpService, PublicService
+from scenarios.promises.team_objects import TEAM, own_gateway, random_objects
 
 BATCH = 10
 # A small change reaches the proxies within this time, and many objects within the longer one.
@@ -29,7 +30,7 @@ class TeamSteps:
         self.dice = dice
         self.first_team = first_team
         # The objects of the team's files in each cluster, with the newest file last.
-        self.files: dict[str, dict[str, list[Json]]] = {}
+        self.files: dict[str, dict[str, list[JsonObject]]] = {}
         self.launches = 0
 
     def all(self) -> list[Callable[[], Awaitable[None]]]:
@@ -78,12 +79,12 @@ class TeamSteps:
     async def team_has_many_filters(self) -> None:
         await self.use_up("filters", team_limits.gateway_filters())
 
-    async def use_up(self, what: str, objects: list[Json]) -> None:
+    async def use_up(self, what: str, objects: list[JsonObject]) -> None:
         async with self.many(what, objects):
             await self.first_team.expect_no_harm(f"after a launch beside many {what} of {TEAM}", EFFECT_SECONDS)
 
     @contextlib.asynccontextmanager
-    async def many(self, what: str, objects: list[Json]) -> AsyncIterator[PublicService]:
+    async def many(self, what: str, objects: list[JsonObject]) -> AsyncIterator[PublicService]:
         """Keeps the objects in force. A limit hits those who come later, so the first team launches a service meanwhile."""
         await self.begin()
         count = len(json.dumps(objects)) // FILE_BYTES + 1
@@ -114,7 +115,7 @@ class TeamSteps:
                     raise Failed(f"calls to {service.host} from {cluster} fail")
 
         try:
-            await eventually("a new service of the first team is served", attempt, LAUNCH_SECONDS)
+            await eventually_async("a new service of the first team is served", attempt, LAUNCH_SECONDS)
         except Failed as failure:
             self.first_team.report(f"{circumstance}, {failure}")
         return public
@@ -136,13 +137,13 @@ class TeamSteps:
             await asyncio.sleep(EFFECT_SECONDS)
         return cause
 
-    def write(self, clusters: Sequence[str], file: str, objects: list[Json]) -> None:
+    def write(self, clusters: Sequence[str], file: str, objects: list[JsonObject]) -> None:
         self.files[file] = self.files.pop(file, {}) | dict.fromkeys(clusters, objects)
-        self.mesh.write(clusters, f"{TEAM}-{file}", objects)
+        self.mesh.write_objects(clusters, f"{TEAM}-{file}", objects)
 
     def remove(self, file: str) -> None:
         del self.files[file]
-        self.mesh.remove(CLUSTERS, f"{TEAM}-{file}")
+        self.mesh.remove_config(CLUSTERS, f"{TEAM}-{file}")
 
     def remove_all(self) -> None:
         for file in list(self.files):

@@ -8,9 +8,10 @@ import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 
-from history import History
-from local_mesh import Failed, Mesh
-from services import BROKEN, Reader, Service, Writer
+from scenarios.harness import Failed
+from scenarios.promises.history import History
+from scenarios.promises.mesh import Mesh
+from scenarios.promises.services import BROKEN, Reader, Service, Writer
 
 BLOCK_BYTES = 16384
 # A slow reader takes 64 KiB a second, as a player of video does. The sender of a fast reader writes at the same rate.

@@ -4,11 +4,10 @@ import contextlib
 import time
 from collections.abc import Iterator
 
-from resolvers import RESOLVERS, delegation
-from shop import INGRESSES, Shop, cluster_at, dropping, eventually
-from visitors import Visitors
-
-from scenarios.promises.local_mesh import CLUSTERS, Failed
+from scenarios.harness import CLUSTERS, Failed, eventually
+from scenarios.kubernetes.resolvers import RESOLVERS, delegation
+from scenarios.kubernetes.visitors import Visitors
+from scenarios.public_dns.shop import INGRESSES, Shop, cluster_at, dropping
 
 # After the TTL, new visitors must be served within this time.
 GRACE_SECONDS = 10

@@ -7,13 +7,11 @@ import socket
 import ssl
 import statistics
 import time
-import urllib.request
 from pathlib import Path
 
-from resolvers import HOST, NAME
-from shop import INGRESSES, Shop
-
-from scenarios.promises.local_mesh import EAST, Failed
+from scenarios.harness import EAST, Failed, metrics
+from scenarios.kubernetes.resolvers import HOST, NAME
+from scenarios.public_dns.shop import INGRESSES, Shop
 
 INGRESS = INGRESSES[EAST]
 DNS_PORT = 15053
@@ -65,15 +63,13 @@ def latencies(shop: Shop, port: int) -> list[float]:
 
 def counts() -> tuple[int, int]:
     """Returns the queries that the ingress has read, and those that it has answered."""
-    with urllib.request.urlopen(f"http://{INGRESS}:15020/metrics") as response:
-        lines = [line for line in response.read().decode().splitlines() if line.startswith("isthmus_ingress_dns_queries_total")]
+    lines = [line for line in metrics.scrape(INGRESS).splitlines() if line.startswith("isthmus_ingress_dns_queries_total")]
     return sum(int(line.split()[-1]) for line in lines), sum(int(line.split()[-1]) for line in lines if "dropped" not in line)
 
 
 def cpu_seconds(shop: Shop) -> float:
     """Returns the CPU time of the name server's thread."""
-    processes = next(cluster["processes"] for cluster in shop.status()["clusters"] if cluster["name"] == EAST)
-    pid = next(process["pid"] for process in processes if process["name"] == "ingress.sidecar")
+    pid = shop.processes("ingress.sidecar")[EAST]["pid"]
     stats = [path.read_text().split() for path in Path(f"/proc/{pid}/task").glob("*/stat")]
     return sum(int(stat[13]) + int(stat[14]) for stat in stats if stat[1] == "(public-dns)") / os.sysconf("SC_CLK_TCK")
 

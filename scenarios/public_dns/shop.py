@@ -4,12 +4,11 @@ import contextlib
 import json
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
-from resolvers import HOST, NAME, ZONE, Resolvers
-
-from scenarios.promises.local_mesh import CLUSTERS, PATIENCE, Failed, Json
+from scenarios.harness import API_VERSIONS, CLUSTERS, JsonObject, LocalMesh, eventually
+from scenarios.kubernetes.resolvers import HOST, NAME, ZONE, Resolvers
 from scenarios.readiness.credentials import certificate
 
 INGRESSES = {cluster: f"127.{number}.80.1" for number, cluster in enumerate(CLUSTERS, start=1)}
@@ -21,14 +20,6 @@ SERVICES = f"""table ip services {{
         ip daddr {{ {", ".join(INGRESSES.values())} }} tcp dport 443 dnat to ip daddr : 8443
     }}
 }}"""
-
-
-def eventually(what: str, check: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not check():
-        if time.monotonic() > deadline:
-            raise Failed(f"not within {PATIENCE} s: {what}")
-        time.sleep(0.3)
 
 
 @contextlib.contextmanager
@@ -47,25 +38,15 @@ def cluster_at(address: str) -> str:
     return next(cluster for cluster, ingress in INGRESSES.items() if ingress == address)
 
 
-class Shop:
+class Shop(LocalMesh):
     def __init__(self, binary: Path, folder: Path, ttl: int) -> None:
-        self.binary = binary
+        super().__init__(binary, folder / "mesh")
         self.folder = folder
-        self.state = folder / "mesh"
         self.ttl = ttl
         self.roots = folder / "roots.pem"
         self.resolvers = Resolvers(folder)
 
-    def command(self, *arguments: str) -> list[str]:
-        return [str(self.binary), *arguments, "--state-dir", str(self.state)]
-
-    def isthmus(self, *arguments: str) -> str:
-        ran = subprocess.run(self.command(*arguments), capture_output=True, text=True, timeout=2 * PATIENCE, check=False)
-        if ran.returncode:
-            raise Failed(f"isthmus {' '.join(arguments)}: {ran.stderr.strip()}")
-        return ran.stdout
-
-    def up(self) -> None:
+    def open(self) -> None:
         subprocess.run(["nft", "-f", "-"], input=SERVICES, text=True, check=True)
         (self.folder / "empty").mkdir()
         command = ["python3", "-m", "http.server", "--protocol=HTTP/1.1", "--directory=empty", "8000"]
@@ -75,37 +56,36 @@ class Shop:
             "ingress": {"dns": {"zone": ZONE, "names": {"www": HOST}, "ttl": f"{self.ttl}s"}},
         }
         (self.folder / "mesh.yaml").write_text(json.dumps(mesh))
-        self.isthmus("up", "--detach", "--file", str(self.folder / "mesh.yaml"))
+        self.up("--file", self.folder / "mesh.yaml")
         for cluster in CLUSTERS:
             self.publish(cluster)
             self.certify(cluster)
         self.await_all_serving()
 
-    def apply(self, cluster: str, api_version: str, kind: str, fields: Json) -> None:
-        manifest = {"apiVersion": api_version, "kind": kind, "metadata": {"name": "www", "namespace": "default"}, **fields}
-        unfinished = self.state / "clusters" / cluster / "config" / f"{kind}.new"
-        unfinished.write_text(json.dumps(manifest))
-        unfinished.rename(unfinished.with_suffix(".yaml"))
+    def put(self, cluster: str, kind: str, fields: JsonObject) -> None:
+        """Adds or replaces the shop's object of this kind."""
+        head = {"apiVersion": API_VERSIONS[kind], "kind": kind, "metadata": {"name": "www", "namespace": "default"}}
+        self.write_objects([cluster], kind, [head | fields])
 
     def publish(self, cluster: str) -> None:
         port = {"number": 443, "name": "https", "protocol": "HTTPS"}
         server = {"port": port, "hosts": [HOST], "tls": {"mode": "SIMPLE", "credentialName": "www"}}
         gateway = {"selector": {"istio": "ingressgateway"}, "servers": [server]}
-        self.apply(cluster, "networking.istio.io/v1", "Gateway", {"spec": gateway})
+        self.put(cluster, "Gateway", {"spec": gateway})
         to_shop = {"route": [{"destination": {"host": "shop.default.svc.clusterset.local"}}]}
         direct = {"match": [{"uri": {"exact": "/direct"}}], "directResponse": {"status": 200}}
         routes = {"hosts": [HOST], "gateways": ["www"], "http": [direct, to_shop]}
-        self.apply(cluster, "networking.istio.io/v1", "VirtualService", {"spec": routes})
+        self.put(cluster, "VirtualService", {"spec": routes})
 
     def certify(self, cluster: str, seconds: int = 86400) -> None:
         """Gives a cluster a certificate that expires after this time. Visitors trust it."""
         secret = certificate(HOST, f"{cluster}-{time.time()}", days=1, seconds_ago=86400 - seconds)
         with self.roots.open("a") as roots:
             roots.write(secret["tls.crt"])
-        self.apply(cluster, "v1", "Secret", {"type": "kubernetes.io/tls", "stringData": secret})
+        self.put(cluster, "Secret", {"type": "kubernetes.io/tls", "stringData": secret})
 
-    def status(self) -> Json:
-        status: Json = json.loads(self.isthmus("status", "-o", "json"))
+    def status(self) -> JsonObject:
+        status: JsonObject = self.query("status")
         return status
 
     def states(self) -> dict[str, str]:

@@ -3,16 +3,15 @@
 import json
 import subprocess
 
-from resolvers import PARENT, PARENT_SERVER, ZONE, delegation
-from shop import INGRESSES, Shop
-
-from scenarios.promises.local_mesh import PATIENCE, Failed, Json
+from scenarios.harness import PATIENCE, Failed, JsonObject
+from scenarios.kubernetes.resolvers import PARENT, PARENT_SERVER, ZONE, delegation
+from scenarios.public_dns.shop import INGRESSES, Shop
 
 # Zonemaster's warnings about the test's network, whose addresses are on loopback, and have neither an AS nor reverse names.
 OF_THE_NETWORK = {"NAMESERVER_IP_PRIVATE_NETWORK", "NAMESERVER_IP_WITHOUT_REVERSE", "EMPTY_ASN_SET", "ERROR_ASN_DATABASE"}
 
 
-def check_with(shop: Shop, records: list[str]) -> list[Json]:
+def check_with(shop: Shop, records: list[str]) -> list[JsonObject]:
     """Returns the findings about the zone while the parent has these records."""
     with shop.resolvers.running(records):
         command = shop.resolvers.with_resolver(*shop.command("check", "-o", "json"))

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from scenarios.promises.local_mesh import Json
+from scenarios.harness import JsonObject
 
 ISSUER = "https://login.test"
 KEY = "current"
@@ -33,7 +33,7 @@ def bearer(**claims: str) -> dict[str, str]:
     return {"authorization": f"Bearer {signed}.{signature}"}
 
 
-def certificate(host: str, organization: str, days: int, seconds_ago: int = 0) -> Json:
+def certificate(host: str, organization: str, days: int, seconds_ago: int = 0) -> JsonObject:
     """Returns the entries of a Secret with a self-signed certificate. With 0 days it expires at once."""
     with tempfile.TemporaryDirectory() as folder:
         create = "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out request"

@@ -7,12 +7,11 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-import transport
-from manifests import PORT, ROOT_NAMESPACE, SECOND_PORT, Manifest
-from transport import Request
-from trial import HOME_REGION, INGRESS, STANDBY, Call, Outage, Pod, Trial
-
-from scenarios.promises.local_mesh import EAST, PATIENCE, Failed, Mesh
+from scenarios.harness import EAST, PATIENCE, Failed, LocalMesh, files
+from scenarios.readiness import transport
+from scenarios.readiness.manifests import PORT, ROOT_NAMESPACE, SECOND_PORT, Manifest
+from scenarios.readiness.transport import Request
+from scenarios.readiness.trial import HOME_REGION, INGRESS, STANDBY, Call, Outage, Pod, Trial
 
 # The applications pass these paths on. They tell the last caller of a chain which of its requests to send.
 USUAL = "/usual"
@@ -22,7 +21,7 @@ PARALLEL_STARTS = 4
 
 class Deployment:
     def __init__(self, binary: Path, folder: Path, first_number: int, outage: Outage, trials: list[Trial]) -> None:
-        self.mesh = Mesh(binary, folder / "mesh", emulates_wan=False)
+        self.mesh = LocalMesh(binary, folder / "mesh")
         self.folder = folder
         self.first_number = first_number
         self.outage = outage
@@ -36,7 +35,7 @@ class Deployment:
         clusters = [{"name": name, "region": HOME_REGION if name in self.outage.home else name} for name in self.outage.clusters]
         file = self.folder / "mesh.yaml"
         file.write_text(json.dumps({"clusters": clusters, "ingress": True}))
-        await self.mesh.isthmus("up", "--detach", "--file", str(file), "--first-number", str(self.first_number))
+        self.mesh.up("--file", file, first_number=self.first_number)
         for cluster in self.outage.clusters:
             providers = [provider for trial in self.trials for provider in trial.providers[cluster]]
             # No call leaves the machine, even if the mesh does not know its host.
@@ -49,8 +48,8 @@ class Deployment:
             self.servers.append(await transport.serve(trial.outside_address, PORT, is_public))
 
     async def down(self) -> None:
-        with contextlib.suppress(Failed):
-            await self.mesh.isthmus("down")
+        # The servers of this process answer until the sidecars have stopped.
+        await asyncio.to_thread(self.mesh.clean_up)
         for server in self.servers:
             server.close()
         for program in self.programs:
@@ -59,10 +58,7 @@ class Deployment:
             await program.wait()
 
     def write(self, cluster: str, manifest: Manifest) -> None:
-        path = self.mesh.path(cluster, "config", manifest.file_name)
-        unfinished = path.with_suffix(".new")
-        unfinished.write_text(json.dumps(manifest.document()))
-        unfinished.rename(path)
+        files.replace(self.mesh.path(cluster, "config", manifest.file_name), json.dumps(manifest.document()))
 
     def change_standby(self) -> None:
         for trial in self.trials:
@@ -78,7 +74,7 @@ class Deployment:
     async def start(self, trial: Trial, pod: Pod) -> None:
         is_client = any(call and call.caller == pod.app for call in (trial.chain[0], trial.stranger))
         ports = [] if is_client else [PORT, SECOND_PORT]
-        command = [str(self.mesh.binary), "run", "--no-namespaces", f"--state-dir={self.mesh.folder}", f"--cluster={pod.cluster}"]
+        command = self.mesh.command("run", "--no-namespaces", f"--cluster={pod.cluster}")
         command += [f"--namespace={pod.app.namespace}", f"--name={pod.app.name}", f"--service-account={pod.account}"]
         command += [f"--label={key}={value}" for key, value in pod.labels.items()]
         command += [f"--port={port}/{pod.app.protocol}" for port in ports]
@@ -99,16 +95,13 @@ class Deployment:
     async def take_home_away(self) -> None:
         for cluster in self.outage.home:
             words = ["drain", cluster, "--over", "0s"] if self.outage is Outage.DRAIN else ["kill", cluster]
-            await self.mesh.isthmus("cluster", *words)
+            await self.mesh.isthmus_async("cluster", *words)
         self.is_home_away = True
-
-    def ingress(self, cluster: str) -> str:
-        return f"127.{self.first_number + self.outage.clusters.index(cluster)}.80.1"
 
     async def ingress_for(self, host: str) -> str:
         """Chooses as a load balancer does. A drained ingress keeps the hosts that no other ingress can serve."""
-        has_moved = self.is_home_away and not await transport.is_serving(self.ingress(EAST), host)
-        return self.ingress(STANDBY if has_moved else EAST)
+        has_moved = self.is_home_away and not await transport.is_serving(self.mesh.ingress(EAST), host)
+        return self.mesh.ingress(STANDBY if has_moved else EAST)
 
     async def succeeds(self, trial: Trial, path: str = USUAL) -> bool:
         """Sends one request along the whole chain."""

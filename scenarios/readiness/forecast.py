@@ -3,9 +3,8 @@
 import json
 from dataclasses import dataclass, field
 
-from trial import BYSTANDER, HOME_REGION, Outage, Trial
-
-from scenarios.promises.local_mesh import EAST, Failed, Json, Mesh, eventually
+from scenarios.harness import EAST, Failed, JsonObject, LocalMesh, eventually_async
+from scenarios.readiness.trial import BYSTANDER, HOME_REGION, Outage, Trial
 
 SCENARIOS = {
     Outage.CLUSTER: f"--down={EAST}",
@@ -22,21 +21,21 @@ class Forecast:
     remarks: list[str] = field(default_factory=list)
 
 
-async def simulate(mesh: Mesh, outage: Outage) -> Json:
+async def simulate(mesh: LocalMesh, outage: Outage) -> JsonObject:
     """Asks only one cluster, which is neither the home nor the standby."""
-    simulation: Json = {}
+    simulation: JsonObject = {}
 
     async def ask() -> None:
         simulation.update(
-            json.loads(await mesh.isthmus("failover", "simulate", SCENARIOS[outage], "--at", BYSTANDER, "-o", "json"))
+            json.loads(await mesh.isthmus_async("failover", "simulate", SCENARIOS[outage], "--at", BYSTANDER, "-o", "json"))
         )
 
     # On a busy machine the command may time out.
-    await eventually("the forecast", ask)
+    await eventually_async("the forecast", ask)
     return simulation
 
 
-def about(trial: Trial, simulation: Json) -> Forecast:
+def about(trial: Trial, simulation: JsonObject) -> Forecast:
     if "readiness" not in simulation:
         raise Failed("the forecast has no findings; the program must be newer than release 0.4")
     forecast = Forecast()

@@ -3,25 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from scenarios.promises import local_mesh
-from scenarios.promises.local_mesh import Json
+from scenarios.harness import API_VERSIONS, JsonObject
 
 ROOT_NAMESPACE = "isthmus-system"
 PORT = 8000
 SECOND_PORT = 9000
-API_VERSIONS = local_mesh.API_VERSIONS | {
-    "Secret": "v1",
-    "RateLimit": "isthmus.dev/v1alpha1",
-    "RequestAuthentication": "security.istio.io/v1",
-    "DestinationRule": "networking.istio.io/v1",
-    "Gateway": "networking.istio.io/v1",
-    "ServiceEntry": "networking.istio.io/v1",
-    "Sidecar": "networking.istio.io/v1",
-    "VirtualService": "networking.istio.io/v1",
-    "TrafficExtension": "extensions.istio.io/v1alpha1",
-    "IstioOperator": "install.istio.io/v1alpha1",
-    "HTTPRoute": "gateway.networking.k8s.io/v1",
-}
 
 
 @dataclass
@@ -29,14 +15,14 @@ class Manifest:
     kind: str
     namespace: str
     name: str
-    spec: Json
+    spec: JsonObject
     annotations: dict[str, str] = field(default_factory=dict)
 
     @property
     def file_name(self) -> str:
         return f"{self.namespace}-{self.kind}-{self.name}.yaml"
 
-    def document(self) -> Json:
+    def document(self) -> JsonObject:
         metadata = {"name": self.name, "namespace": self.namespace, "annotations": self.annotations}
         content = {"type": "kubernetes.io/tls", "stringData": self.spec} if self.kind == "Secret" else {"spec": self.spec}
         return {"apiVersion": API_VERSIONS[self.kind], "kind": self.kind, "metadata": metadata, **content}
@@ -67,10 +53,10 @@ class App:
     def policy(self, kind: str, name: str, **spec: object) -> Manifest:
         return Manifest(kind, self.namespace, name, {"selector": {"matchLabels": {"app": self.name}}, **spec})
 
-    def allow(self, *rules: Json, name: str = "callers") -> Manifest:
+    def allow(self, *rules: JsonObject, name: str = "callers") -> Manifest:
         return self.policy("AuthorizationPolicy", name, rules=rules)
 
-    def deny(self, *rules: Json, name: str = "blocked") -> Manifest:
+    def deny(self, *rules: JsonObject, name: str = "blocked") -> Manifest:
         return self.policy("AuthorizationPolicy", name, action="DENY", rules=rules)
 
     def limit(self, **rule: object) -> Manifest:
@@ -101,7 +87,7 @@ class App:
         )
 
     def gateway(self, host: str, has_tls: bool = False) -> Manifest:
-        server: Json = {"hosts": [host], "port": {"number": 80, "name": "http", "protocol": "HTTP"}}
+        server: JsonObject = {"hosts": [host], "port": {"number": 80, "name": "http", "protocol": "HTTP"}}
         if has_tls:
             server["port"] = {"number": 443, "name": "https", "protocol": "HTTPS"}
             server["tls"] = {"mode": "SIMPLE", "credentialName": "www"}
@@ -112,11 +98,11 @@ class App:
         return Manifest("VirtualService", self.namespace, "www", {"hosts": [host], "gateways": ["www"], "http": rules})
 
 
-def source(**fields: Sequence[str]) -> Json:
+def source(**fields: Sequence[str]) -> JsonObject:
     """Returns a rule of an AuthorizationPolicy about the caller."""
     return {"from": [{"source": fields}]}
 
 
-def operation(**fields: Sequence[str]) -> Json:
+def operation(**fields: Sequence[str]) -> JsonObject:
     """Returns a rule of an AuthorizationPolicy about the request."""
     return {"to": [{"operation": fields}]}

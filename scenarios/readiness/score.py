@@ -3,7 +3,7 @@
 import enum
 from dataclasses import dataclass
 
-from forecast import Forecast
+from scenarios.readiness.forecast import Forecast
 
 MIN_FORECAST = 9 / 10
 MAX_FALSE_ALARMS = 1 / 20

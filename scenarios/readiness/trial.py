@@ -9,11 +9,10 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-import credentials
-from manifests import PORT, ROOT_NAMESPACE, App, Manifest
-from transport import Request
-
-from scenarios.promises.local_mesh import EAST, EUROPE, WEST, Json
+from scenarios.harness import EAST, EUROPE, WEST, JsonObject
+from scenarios.readiness import credentials
+from scenarios.readiness.manifests import PORT, ROOT_NAMESPACE, App, Manifest
+from scenarios.readiness.transport import Request
 
 STANDBY = WEST
 # This cluster has the clients and the central services. It is never taken away.
@@ -89,7 +88,7 @@ class Trial:
         # The files of each cluster at the start, and the later changes of the standby's files. None deletes a file.
         self.files: dict[str, dict[str, Manifest]] = defaultdict(dict)
         self.changes: dict[str, Manifest | None] = {}
-        self.providers: dict[str, list[Json]] = defaultdict(list)
+        self.providers: dict[str, list[JsonObject]] = defaultdict(list)
         # A call of a workload that the home refuses.
         self.stranger: Call | None = None
         self.visitors_roots = ""

@@ -16,7 +16,7 @@ import socket
 import time
 from dataclasses import dataclass, field
 
-from benches.outages.namespaces import entered
+from scenarios.harness.namespaces import entered
 
 METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE")
 STATUSES = (200, 204, 304, 404, 500)

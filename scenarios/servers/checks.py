@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from calls import METHODS, STATUSES, Answer, Client, Request, Reuse, Route, page, random_request
-from deployment import Deployment
-from kube import Failed
-from report import Result
+from scenarios.harness import Failed
+from scenarios.servers.calls import METHODS, STATUSES, Answer, Client, Request, Reuse, Route, page, random_request
+from scenarios.servers.deployment import Deployment
+from scenarios.servers.report import Result
 
 # A median may exceed the direct one by the round trip and this time.
 MEDIAN_ALLOWANCE_SECONDS = 0.01

@@ -12,11 +12,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from calls import Client, Reuse, Route, page
-from kube import Failed, eventually, run
-from programs import Server
-
-from scenarios.databases.local_mesh import DOMAIN, EUROPE, WEST, Mesh, Program
+from scenarios.harness import DOMAIN, EUROPE, WEST, Failed, Program, ProgramMesh, eventually, run
+from scenarios.servers.calls import Client, Reuse, Route, page
+from scenarios.servers.programs import Server
 
 PORT = 8000
 # `isthmus run` takes a workload as ready while its first port is open.
@@ -28,8 +26,8 @@ STOP_SECONDS = 60
 POD = Path(__file__).with_name("pod.py")
 
 
-def start_mesh(mesh: Mesh) -> None:
-    mesh.up([], "--emulate-wan")
+def start_mesh(mesh: ProgramMesh) -> None:
+    mesh.start_clusters(emulates_wan=True)
     mesh.isthmus("link", "set", WEST, EUROPE, "--delay", f"{ROUND_TRIP_SECONDS * 500:.0f}ms", "--jitter", "0ms")
 
 
@@ -50,7 +48,7 @@ def wait_until_served(route: Route) -> None:
 
 
 class Deployment:
-    def __init__(self, mesh: Mesh, server: Server, site: Path, cleanup: contextlib.ExitStack) -> None:
+    def __init__(self, mesh: ProgramMesh, server: Server, site: Path, cleanup: contextlib.ExitStack) -> None:
         self.mesh = mesh
         self.server = server
         self.site = site
@@ -104,7 +102,7 @@ class Deployment:
 
 
 @contextlib.contextmanager
-def deployed(mesh: Mesh, server: Server, site: Path) -> Iterator[Deployment]:
+def deployed(mesh: ProgramMesh, server: Server, site: Path) -> Iterator[Deployment]:
     server.compile(site)
     with contextlib.ExitStack() as cleanup:
         yield Deployment(mesh, server, site, cleanup)

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from calls import RESPONSE_SIZES
-from kube import run
+from scenarios.harness import run
+from scenarios.servers.calls import RESPONSE_SIZES
 
 APPLICATIONS = Path(__file__).resolve().parent / "applications"
 

@@ -4,8 +4,8 @@ import itertools
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 
-from calls import Answer, Request
-from kube import Failed, Json
+from scenarios.harness import Failed, Json
+from scenarios.servers.calls import Answer, Request
 
 HEADER = ("SERVER", "CHECK", "CLIENT", "NEAR", "FAR")
 WIDTHS = (10, 14, 12, 34, 0)

@@ -2,9 +2,8 @@
 
 from collections.abc import Callable
 
-from mesh import Mesh
-
-from stories import (
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import (
     ambient,
     ambient_churn,
     ambient_detours,

@@ -11,11 +11,10 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from kube import Failed, Json, eventually
-from mesh import Mesh
-
-from stories import node_setup
-from stories.ambient_setup import (
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_setup import (
     AMBIENT,
     AmbientNamespace,
     ambient_namespace,
@@ -25,12 +24,12 @@ from stories.ambient_setup import (
     with_container,
     with_sidecar,
 )
-from stories.ambient_streams import Tcp, open_streams
-from stories.clusterset_setup import export, host, server, service_of
-from stories.dashboard import expect
-from stories.node_setup import GATE, TCP_PORT
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import PORT, manifest
+from scenarios.kubernetes.stories.ambient_streams import Tcp, open_streams
+from scenarios.kubernetes.stories.clusterset_setup import export, host, server, service_of
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.node_setup import GATE, TCP_PORT
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest
 
 RESTRICTED = {"pod-security.kubernetes.io/enforce": "restricted"}
 # Each mode has a client caller-MODE with the service account MODE, and a server echo-v1-MODE with the Service MODE.

@@ -1,9 +1,8 @@
 """Pods that come and go leave no descriptor and no metric behind. One descriptor would keep a pod's network namespace alive."""
 
-from kube import Failed, Json
-from mesh import SYSTEM, Mesh
-
-from stories.ambient_setup import (
+from scenarios.harness import Failed, Json
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.ambient_setup import (
     AGENT_METRICS_PORT,
     AMBIENT,
     PROXY_METRICS_PORT,
@@ -12,7 +11,7 @@ from stories.ambient_setup import (
     ambient_namespace,
     metric,
 )
-from stories.workload_namespace import PORT, manifest, service
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest, service
 
 PORTS = {"agent": AGENT_METRICS_PORT, "proxy": PROXY_METRICS_PORT}
 SERVICES_PER_POD = 10

@@ -1,11 +1,10 @@
 """No other name for a workload or a host takes a caller past its policies."""
 
-from kube import Json
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, ambient_namespace, outside, with_sidecar
-from stories.ambient_waypoints import WAYPOINT, gateway_api, waypoint
-from stories.workload_namespace import PORT, manifest, service
+from scenarios.harness import Json
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, ambient_namespace, outside, with_sidecar
+from scenarios.kubernetes.stories.ambient_waypoints import WAYPOINT, gateway_api, waypoint
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest, service
 
 
 def ambient_detours(mesh: Mesh) -> None:

@@ -3,16 +3,15 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from kube import Failed
-from mesh import Mesh
-
-from stories import node_setup
-from stories.ambient_load import steady_clients, steady_load
-from stories.ambient_setup import ISTIO_LABEL, OWN_LABEL, SECONDS, AmbientNamespace, ambient_namespace, outside
-from stories.ambient_streams import ALL_PROTOCOLS, open_streams
-from stories.node_setup import SERVER
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import PORT
+from scenarios.harness import Failed
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_load import steady_clients, steady_load
+from scenarios.kubernetes.stories.ambient_setup import ISTIO_LABEL, OWN_LABEL, SECONDS, AmbientNamespace, ambient_namespace, outside
+from scenarios.kubernetes.stories.ambient_streams import ALL_PROTOCOLS, open_streams
+from scenarios.kubernetes.stories.node_setup import SERVER
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 CLIENTS = ["client", "dialler"]
 

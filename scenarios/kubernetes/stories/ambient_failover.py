@@ -1,12 +1,11 @@
 """An ambient client fails over between clusters as a client with a sidecar does."""
 
-from mesh import Mesh
-
-from stories.ambient_load import loading_client, requests
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, with_sidecar
-from stories.clusterset_setup import export, fault, host, server, servers, service_of, wait_until_alive
-from stories.faults import require_fault_command
-from stories.workload_namespace import manifest
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_load import loading_client, requests
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, with_sidecar
+from scenarios.kubernetes.stories.clusterset_setup import export, fault, host, server, servers, service_of, wait_until_alive
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.workload_namespace import manifest
 
 CLIENTS = ["ambient", "sidecar"]
 

@@ -4,17 +4,16 @@ import contextlib
 import time
 from collections.abc import Iterator
 
-from kube import eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_setup import AMBIENT, SECONDS, AmbientNamespace, AmbientNode, ambient_namespace, outside
-from stories.ambient_streams import open_streams
-from stories.cni_plugin import PLUGIN, RESTORE_SECONDS, chain
-from stories.faults import require_fault_command
-from stories.node_faults import REPAIR_SECONDS
-from stories.node_setup import GATE, SERVER
-from stories.workload_namespace import PORT
+from scenarios.harness import eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, SECONDS, AmbientNamespace, AmbientNode, ambient_namespace, outside
+from scenarios.kubernetes.stories.ambient_streams import open_streams
+from scenarios.kubernetes.stories.cni_plugin import PLUGIN, RESTORE_SECONDS, chain
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.node_faults import REPAIR_SECONDS
+from scenarios.kubernetes.stories.node_setup import GATE, SERVER
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 LATECOMER = "latecomer"
 # The kubelet restarts a container whose liveness probe has failed for 50 to 60 s, which would end a freeze too early.

@@ -4,11 +4,10 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import Failed, Json, eventually
-from load import TIMEOUT
-
-from stories.ambient_setup import SECONDS, AmbientNamespace, AmbientNode, with_container
-from stories.workload_namespace import PORT
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.load import TIMEOUT
+from scenarios.kubernetes.stories.ambient_setup import SECONDS, AmbientNamespace, AmbientNode, with_container
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 CONTAINER = "load"
 SMALL = "/status/200"

@@ -6,12 +6,11 @@ import math
 import time
 from collections.abc import Callable
 
-from kube import Failed
-from mesh import Mesh
-
-from stories.ambient_load import RESOURCES, SMALL, Requests, loading_client, requests
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, metric, with_sidecar
-from stories.clusterset_setup import server, service_of
+from scenarios.harness import Failed
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_load import RESOURCES, SMALL, Requests, loading_client, requests
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, metric, with_sidecar
+from scenarios.kubernetes.stories.clusterset_setup import server, service_of
 
 # Each pair has the client caller-NAME, the server echo-v1-NAME and the Service NAME. A client that was called NAME would
 # resolve that name to itself.

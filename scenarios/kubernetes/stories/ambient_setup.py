@@ -7,13 +7,13 @@ import secrets
 import traceback
 from collections.abc import Callable, Iterator
 
-from kube import Cluster, Failed, Json, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.clusterset_setup import wait_for
-from stories.node_setup import AGENTS, DEFAULTS, Node, plaintext_outcome
-from stories.workload_namespace import PORT, Namespace
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.clusterset_setup import wait_for
+from scenarios.kubernetes.stories.node_setup import AGENTS, DEFAULTS, Node, plaintext_outcome
+from scenarios.kubernetes.stories.workload_namespace import PORT, Namespace
 
 ISTIO_LABEL = "istio.io/dataplane-mode"
 OWN_LABEL = "isthmus.dev/dataplane-mode"

@@ -10,11 +10,10 @@ import subprocess
 import threading
 from collections.abc import Iterator, Sequence
 
-from kube import Failed, eventually
-
-from stories.ambient_setup import AmbientNamespace
-from stories.node_setup import TCP_PORT
-from stories.workload_namespace import PORT
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.stories.ambient_setup import AmbientNamespace
+from scenarios.kubernetes.stories.node_setup import TCP_PORT
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 # A stream that is silent for this long counts as cut.
 SILENCE_SECONDS = 30

@@ -4,11 +4,11 @@ import json
 import tempfile
 import time
 
-from kube import Cluster, Json
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_setup import (
+from scenarios.harness import Json
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_setup import (
     AMBIENT,
     GENERATION_SELECTOR,
     SECONDS,
@@ -17,12 +17,12 @@ from stories.ambient_setup import (
     pod_names,
     set_values,
 )
-from stories.ambient_streams import Tcp, open_streams
-from stories.clusterset_setup import wait_until_alive
-from stories.cni_plugin import PLUGIN, RESTORE_SECONDS, chain
-from stories.node_setup import SERVER
-from stories.upgrade import CHART
-from stories.workload_namespace import PORT, service
+from scenarios.kubernetes.stories.ambient_streams import Tcp, open_streams
+from scenarios.kubernetes.stories.clusterset_setup import wait_until_alive
+from scenarios.kubernetes.stories.cni_plugin import PLUGIN, RESTORE_SECONDS, chain
+from scenarios.kubernetes.stories.node_setup import SERVER
+from scenarios.kubernetes.stories.upgrade import CHART
+from scenarios.kubernetes.stories.workload_namespace import PORT, service
 
 
 def ambient_uninstall(mesh: Mesh) -> None:

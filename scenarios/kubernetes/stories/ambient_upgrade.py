@@ -2,12 +2,11 @@
 
 import time
 
-from kube import Failed, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_load import steady_clients, steady_load
-from stories.ambient_setup import (
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_load import steady_clients, steady_load
+from scenarios.kubernetes.stories.ambient_setup import (
     AMBIENT,
     GENERATION_SELECTOR,
     RETIRING_SELECTOR,
@@ -16,10 +15,10 @@ from stories.ambient_setup import (
     ambient_namespace,
     pod_names,
 )
-from stories.ambient_streams import Tcp, open_streams
-from stories.dashboard import expect
-from stories.node_setup import AGENT_SELECTOR, AGENTS, SERVER
-from stories.upgrade import CHART
+from scenarios.kubernetes.stories.ambient_streams import Tcp, open_streams
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.node_setup import AGENT_SELECTOR, AGENTS, SERVER
+from scenarios.kubernetes.stories.upgrade import CHART
 
 # The story's server has this component, so that one selector names both the server and the generations of its node.
 COMPONENT = "ambient-story"

@@ -1,14 +1,13 @@
 """With CRI-O, and on nodes of the variant no-pause, a pod has no process between two of its containers."""
 
-from kube import eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_faults import restarting
-from stories.ambient_setup import AMBIENT, RETIRING_SELECTOR, SECONDS, ambient_namespace, pod_names
-from stories.faults import require_fault_command
-from stories.node_setup import AGENTS, GATE
-from stories.workload_namespace import PORT
+from scenarios.harness import eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_faults import restarting
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, RETIRING_SELECTOR, SECONDS, ambient_namespace, pod_names
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.node_setup import AGENTS, GATE
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 LATE = "late"
 

@@ -4,11 +4,19 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import Cluster, Json
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside, service_account, with_account, with_sidecar
-from stories.workload_namespace import PORT, manifest, service
+from scenarios.harness import Json
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import (
+    AMBIENT,
+    AmbientNamespace,
+    ambient_namespace,
+    outside,
+    service_account,
+    with_account,
+    with_sidecar,
+)
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest, service
 
 GROUP = "gateway.networking.k8s.io"
 KINDS = {"GatewayClass": "gatewayclasses", "Gateway": "gateways", "HTTPRoute": "httproutes"}

@@ -6,12 +6,12 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from certificates import FILES, LEAF_EXTENSIONS, SECRET, Root, key_id, replace_secret, revocation_list
-from kube import ROOT, Cluster, Failed, Json, Skipped, eventually
-from mesh import SHOP, SYSTEM, Mesh
-
-from stories import workload_api
-from stories.upgrade import CHART, restart_deployments, serve_everywhere, serve_only_from
+from scenarios.harness import ROOT, Failed, Json, Skipped, eventually
+from scenarios.kubernetes.certificates import FILES, LEAF_EXTENSIONS, SECRET, Root, key_id, replace_secret, revocation_list
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.stories import workload_api
+from scenarios.kubernetes.stories.upgrade import CHART, restart_deployments, serve_everywhere, serve_only_from
 
 # Seconds for which a new authority is announced and for which leaf certificates are valid here: the chart allows little less.
 ANNOUNCE, LEAF_TTL = 40, 600

@@ -2,11 +2,11 @@
 
 import json
 
-from kube import BED, Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories.dashboard import expect
-from stories.upgrade import CHART
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.upgrade import CHART
 
 WEBHOOKS = ("mutatingwebhookconfiguration", "isthmus-injection")
 MEMBER = "statefulset/isthmus-federation"

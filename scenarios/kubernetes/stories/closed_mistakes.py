@@ -2,12 +2,18 @@
 
 import json
 
-from mesh import Mesh
-
-from stories import node_setup
-from stories.ambient_faults import expect_protected, plaintext_attempts
-from stories.ambient_setup import ISTIO_LABEL, AmbientNamespace, ambient_namespace, outside, with_container, with_sidecar
-from stories.node_setup import SERVER
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_faults import expect_protected, plaintext_attempts
+from scenarios.kubernetes.stories.ambient_setup import (
+    ISTIO_LABEL,
+    AmbientNamespace,
+    ambient_namespace,
+    outside,
+    with_container,
+    with_sidecar,
+)
+from scenarios.kubernetes.stories.node_setup import SERVER
 
 ANNOTATION = "traffic.sidecar.istio.io/excludeOutboundPorts"
 

@@ -8,11 +8,10 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import ROOT, Json, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_setup import (
+from scenarios.harness import ROOT, Json, eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_setup import (
     GENERATION_SELECTOR,
     ISTIO_LABEL,
     AmbientNamespace,
@@ -22,8 +21,8 @@ from stories.ambient_setup import (
     with_container,
     with_sidecar,
 )
-from stories.faults import require_fault_command
-from stories.workload_namespace import PORT, manifest, service
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest, service
 
 IN_FABRIC = [str(ROOT / "scenarios/kubernetes/testbed/exec"), "fabric"]
 # One server for each way into the mesh. The pod `labelled` enters while it runs, so it has no gate.

@@ -2,11 +2,10 @@
 
 import time
 
-from kube import Failed, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import clusterset_setup as setup
-from stories.workload_namespace import PORT, Namespace, manifest
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import clusterset_setup as setup
+from scenarios.kubernetes.stories.workload_namespace import PORT, Namespace, manifest
 
 # From the export in one cluster to the answer in another. CoreDNS would keep a negative answer for 30 s by default.
 NEW_NAME_SECONDS = 10

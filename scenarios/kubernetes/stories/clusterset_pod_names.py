@@ -7,11 +7,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-from kube import Failed, eventually
-from mesh import Mesh
-
-from stories import clusterset_setup as setup
-from stories.workload_namespace import PORT, Namespace, manifest
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import clusterset_setup as setup
+from scenarios.kubernetes.stories.workload_namespace import PORT, Namespace, manifest
 
 REPLICAS = 2
 # The longest time from the readiness of a replaced pod to its first response in another cluster.

@@ -3,13 +3,13 @@
 import json
 import time
 
-from guide import Step, contexts, steps
-from kube import ROOT, Cluster, Failed, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories import clusterset_setup as setup
-from stories.faults import require_fault_command
-from stories.workload_namespace import Namespace
+from scenarios.harness import ROOT, Failed, eventually, run
+from scenarios.kubernetes.guide import Step, contexts, steps
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import clusterset_setup as setup
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.workload_namespace import Namespace
 
 GUIDE = ROOT / "docs/traffic/databases.md"
 # The namespace of the guide.

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
 
-from kube import Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories.upgrade import CHART
-from stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, service
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.upgrade import CHART
+from scenarios.kubernetes.stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, service
 
 T = TypeVar("T")
 

@@ -2,12 +2,11 @@
 
 import json
 
-from kube import Failed, Json, eventually
-from mesh import Mesh
-
-from stories import clusterset_setup as setup
-from stories.faults import require_fault_command
-from stories.workload_namespace import Namespace, manifest, pod
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import clusterset_setup as setup
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.workload_namespace import Namespace, manifest, pod
 
 CLIENTS = ["plain", "meshed"]
 # The Service has no TCP port, so no query can succeed over TCP.

@@ -1,11 +1,11 @@
 """The cluster's DNS gets the zone clusterset.local with a value of the chart, and loses it without a trace."""
 
-from kube import Cluster, Failed, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import clusterset_setup as setup
-from stories.least_privilege import check_nothing_forbidden
-from stories.workload_namespace import Namespace
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import clusterset_setup as setup
+from scenarios.kubernetes.stories.least_privilege import check_nothing_forbidden
+from scenarios.kubernetes.stories.workload_namespace import Namespace
 
 # The kubelet may take a minute to update the Corefile in the pods of CoreDNS, which may take half a minute to read it.
 RELOAD_SECONDS = 180

@@ -2,15 +2,14 @@
 
 import json
 
-from kube import Json, eventually
-from mesh import Mesh
-
-from stories import node_setup
-from stories.clusterset_setup import wait_for
-from stories.dashboard import expect
-from stories.faults import require_fault_command
-from stories.node_setup import NODE_VALUES, SERVER, Node
-from stories.workload_namespace import Namespace
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.clusterset_setup import wait_for
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.node_setup import NODE_VALUES, SERVER, Node
+from scenarios.kubernetes.stories.workload_namespace import Namespace
 
 PLUGIN = "isthmus-cni"
 # The agent restores its entry every 10 s. The rest is for a busy machine.

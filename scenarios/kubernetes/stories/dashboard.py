@@ -8,8 +8,8 @@ import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kube import Failed, Json, eventually
-from mesh import SHOP, SYSTEM, Mesh
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
 
 VIEWER = f"system:serviceaccount:{SHOP}:default"
 

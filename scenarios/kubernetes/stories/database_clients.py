@@ -1,12 +1,11 @@
 """Clients of real servers find the survivor when a member stops. Each of two clusters has one pod with all the servers."""
 
-from kube import ROOT, eventually
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace
-from stories.clusterset_setup import export, host, service_of
-from stories.database_image import database_pod, load_image
-from stories.workload_namespace import manifest
+from scenarios.harness import ROOT, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace
+from scenarios.kubernetes.stories.clusterset_setup import export, host, service_of
+from scenarios.kubernetes.stories.database_image import database_pod, load_image
+from scenarios.kubernetes.stories.workload_namespace import manifest
 
 NATS_CLIENT = ROOT / "scenarios/databases/programs/nats_client.py"
 # As in many charts, the ports of NATS declare no protocol.

@@ -5,10 +5,10 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from kube import BED, Json, Skipped, run
-
-from stories.ambient_setup import AmbientNode
-from stories.workload_namespace import pod
+from scenarios.harness import Json, Skipped, run
+from scenarios.kubernetes.kube import BED
+from scenarios.kubernetes.stories.ambient_setup import AmbientNode
+from scenarios.kubernetes.stories.workload_namespace import pod
 
 IMAGE = "localhost/databases:1"
 PACKAGES = "postgresql patroni python3-etcd etcd-server redis-server nats-server"

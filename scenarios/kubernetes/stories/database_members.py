@@ -1,12 +1,11 @@
 """What databases need of the mesh, with sidecars and in ambient mode. The web server of busybox stands for a member."""
 
-from guide import contexts
-from kube import Json, eventually, run
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, unused_name, with_sidecar
-from stories.clusterset_setup import export, host, service_of
-from stories.workload_namespace import manifest
+from scenarios.harness import Json, eventually, run
+from scenarios.kubernetes.guide import contexts
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, unused_name, with_sidecar
+from scenarios.kubernetes.stories.clusterset_setup import export, host, service_of
+from scenarios.kubernetes.stories.workload_namespace import manifest
 
 PORTS = [{"name": "tcp-peer", "port": 8080}]
 

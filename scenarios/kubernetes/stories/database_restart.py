@@ -1,12 +1,11 @@
 """The active cluster of a service loses its federation member, and with its pods all files of control."""
 
-from guide import contexts
-from kube import Json, run
-from mesh import SYSTEM, Mesh
-
-from stories.ambient_setup import AmbientNamespace, ambient_namespace, unused_name
-from stories.clusterset_setup import export, service_of
-from stories.workload_namespace import PORT, manifest
+from scenarios.harness import Json, run
+from scenarios.kubernetes.guide import contexts
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.ambient_setup import AmbientNamespace, ambient_namespace, unused_name
+from scenarios.kubernetes.stories.clusterset_setup import export, service_of
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest
 
 SIDECARS = {"istio-injection": "enabled"}
 MEMBER = "statefulset/isthmus-federation"

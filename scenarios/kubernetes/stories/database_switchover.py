@@ -4,14 +4,13 @@ Two single-active Services lead to the same servers: `isthmus switchover` moves 
 
 import json
 
-from guide import contexts
-from kube import ROOT, Failed, Json, eventually, run
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside, unused_name
-from stories.clusterset_setup import export, host
-from stories.database_image import database_pod, load_image
-from stories.workload_namespace import WITHOUT_SIDECAR, manifest
+from scenarios.harness import ROOT, Failed, Json, eventually, run
+from scenarios.kubernetes.guide import contexts
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside, unused_name
+from scenarios.kubernetes.stories.clusterset_setup import export, host
+from scenarios.kubernetes.stories.database_image import database_pod, load_image
+from scenarios.kubernetes.stories.workload_namespace import WITHOUT_SIDECAR, manifest
 
 MODES = {"manual": "Manual", "primary": "FollowReadiness"}
 INSERTS = ROOT / "scenarios/databases/programs/inserts.py"

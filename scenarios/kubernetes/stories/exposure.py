@@ -2,8 +2,9 @@
 
 from collections.abc import Callable
 
-from kube import ROOT, Cluster, Failed, Json, Skipped, eventually
-from mesh import SERVICES, SHOP, SYSTEM, Mesh
+from scenarios.harness import ROOT, Failed, Json, Skipped, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SERVICES, SHOP, SYSTEM, Mesh
 
 CHART = ROOT / "deploy/helm/isthmus"
 # The form that an installation has by default.

@@ -4,14 +4,14 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import BED, eventually
-from mesh import SYSTEM, Mesh
-
-from stories.ambient_setup import AmbientNamespace, outside
-from stories.closed_outages import RECOVERY_SECONDS, WITNESS, is_held, reboot, without_agent
-from stories.cni_plugin import chain
-from stories.node_setup import GATE, SERVER
-from stories.removal import ambient_pods, on_node
+from scenarios.harness import eventually
+from scenarios.kubernetes.kube import BED
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.ambient_setup import AmbientNamespace, outside
+from scenarios.kubernetes.stories.closed_outages import RECOVERY_SECONDS, WITNESS, is_held, reboot, without_agent
+from scenarios.kubernetes.stories.cni_plugin import chain
+from scenarios.kubernetes.stories.node_setup import GATE, SERVER
+from scenarios.kubernetes.stories.removal import ambient_pods, on_node
 
 CONFIGURATIONS = "/etc/cni/net.d"
 SERVICE = f"isthmus-node.{SYSTEM}.svc"

@@ -3,8 +3,9 @@
 import contextlib
 from collections.abc import Iterator
 
-from kube import Cluster, Failed, Skipped, eventually, run
-from mesh import SHOP, SYSTEM, Mesh
+from scenarios.harness import Failed, Skipped, eventually, run
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
 
 # How often a state that must not change is read.
 READS = 10

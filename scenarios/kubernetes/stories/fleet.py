@@ -3,8 +3,9 @@
 import json
 import secrets
 
-from kube import Cluster, Failed, Json, Skipped, eventually
-from mesh import SYSTEM, Mesh
+from scenarios.harness import Failed, Json, Skipped, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
 
 MEMBER = "isthmus-federation-0"
 # The address that the test bed gives to the first load balancer of its first cluster.

@@ -4,12 +4,11 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import Json, eventually
-from mesh import Mesh
-
-from stories.ambient_setup import AmbientNamespace
-from stories.removal import ambient_pods
-from stories.workload_namespace import manifest
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import AmbientNamespace
+from scenarios.kubernetes.stories.removal import ambient_pods
+from scenarios.kubernetes.stories.workload_namespace import manifest
 
 SOURCE = "properties/rules/items/properties/from/items/properties/source/properties"
 

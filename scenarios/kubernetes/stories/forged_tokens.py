@@ -3,8 +3,9 @@
 import base64
 import json
 
-from kube import Cluster, Failed, Json, eventually
-from mesh import SHOP, Mesh
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 NAMESPACE = "forgers"
 TOKEN, ROOTS, POD, STATE = "/var/run/secrets/isthmus", "/var/run/isthmus/roots", "/var/run/isthmus/pod", "/var/lib/isthmus"

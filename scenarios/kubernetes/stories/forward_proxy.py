@@ -9,8 +9,8 @@ import threading
 import urllib.parse
 from pathlib import Path
 
-from kube import Failed, run
-from mesh import Mesh
+from scenarios.harness import Failed, run
+from scenarios.kubernetes.mesh import Mesh
 
 # This name does not resolve, so a command that passes the proxy by fails.
 PRIVATE_NAME = "api.private.invalid"

@@ -1,13 +1,12 @@
 """Connections between two clusters stay open while all gateways of both clusters are replaced."""
 
-from kube import ROOT, Failed, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace
-from stories.ambient_streams import open_streams
-from stories.clusterset_setup import export, host, service_of
-from stories.database_image import database_pod, load_image
+from scenarios.harness import ROOT, Failed, eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace
+from scenarios.kubernetes.stories.ambient_streams import open_streams
+from scenarios.kubernetes.stories.clusterset_setup import export, host, service_of
+from scenarios.kubernetes.stories.database_image import database_pod, load_image
 
 DOWNLOAD = ROOT / "scenarios/databases/programs/download.py"
 GATEWAYS = "deployment/isthmus-gateway"

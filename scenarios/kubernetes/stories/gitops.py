@@ -2,8 +2,9 @@
 
 import json
 
-from kube import Cluster, Json, eventually
-from mesh import BOOKINFO, SYSTEM, Mesh
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import BOOKINFO, SYSTEM, Mesh
 
 
 def no_drift(mesh: Mesh) -> None:

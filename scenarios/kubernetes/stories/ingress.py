@@ -4,11 +4,11 @@ import json
 import tempfile
 from pathlib import Path
 
-from certificates import openssl
-from kube import ROOT, Cluster, Failed, eventually
-from mesh import SHOP, SYSTEM, Mesh
-
-from stories.upgrade import CHART
+from scenarios.harness import ROOT, Failed, eventually
+from scenarios.kubernetes.certificates import openssl
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.stories.upgrade import CHART
 
 GATEWAY = ROOT / "deploy/examples/ingress/bookinfo-gateway.yaml"
 # The search list completes this name, whatever the cluster domain is.

@@ -3,11 +3,11 @@
 import json
 from pathlib import Path
 
-import load
-from kube import ROOT, Cluster, Failed, Json, eventually
-from mesh import BOOKINFO, SERVICES, SHOP, SYSTEM, Mesh
-
-from stories import clusterset_setup
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes import load
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import BOOKINFO, SERVICES, SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.stories import clusterset_setup
 
 
 def volume(cluster: Cluster, folder: Path) -> str:

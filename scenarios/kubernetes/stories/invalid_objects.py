@@ -3,8 +3,9 @@
 import json
 import time
 
-from kube import Cluster, Failed, Json, eventually
-from mesh import SHOP, Mesh
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 ISTHMUS, ISTIO = "isthmus.dev/v1alpha1", "networking.istio.io/v1"
 PORTS = 1000

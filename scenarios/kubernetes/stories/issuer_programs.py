@@ -9,9 +9,10 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from certificates import Root
-from kube import BED, ROOT, Cluster, eventually, run
-from mesh import SYSTEM
+from scenarios.harness import ROOT, eventually, run
+from scenarios.kubernetes.certificates import Root
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM
 
 EXAMPLES = ROOT / "deploy/examples/issuers"
 # The address of the network between the nodes. A cluster still reaches it while it is cut off from other clusters.

@@ -7,15 +7,15 @@ import tempfile
 import time
 from pathlib import Path
 
-from certificates import Root
-from kube import BED, Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
-from traffic import Traffic, judge
-
-from stories.ca_rotation import check
-from stories.clusterset_setup import wait_until_alive
-from stories.issuer_programs import CertManager, Issuer, Vault, directory, issued_pem
-from stories.rollouts_setup import install_mesh
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.certificates import Root
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.ca_rotation import check
+from scenarios.kubernetes.stories.clusterset_setup import wait_until_alive
+from scenarios.kubernetes.stories.issuer_programs import CertManager, Issuer, Vault, directory, issued_pem
+from scenarios.kubernetes.stories.rollouts_setup import install_mesh
+from scenarios.kubernetes.traffic import Traffic, judge
 
 NAMESPACE = "issuers"
 RENEWALS = 20

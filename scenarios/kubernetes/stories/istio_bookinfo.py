@@ -8,13 +8,12 @@ import re
 import time
 from collections.abc import Iterator
 
-import packets
-from certificates import openssl
-from kube import BED, ROOT, Failed, Json, eventually, run
-from mesh import BOOKINFO, SHOP, Mesh
-from traffic import TCP_MESSAGE, Result, Traffic, judge
-
-from stories.istio_setup import (
+from scenarios.harness import ROOT, Failed, Json, eventually, run
+from scenarios.kubernetes import packets
+from scenarios.kubernetes.certificates import openssl
+from scenarios.kubernetes.kube import BED
+from scenarios.kubernetes.mesh import BOOKINFO, SHOP, Mesh
+from scenarios.kubernetes.stories.istio_setup import (
     ISTIO,
     ISTIO_SYSTEM,
     PAUSE_BEFORE_STOP,
@@ -25,6 +24,7 @@ from stories.istio_setup import (
     deploy_demo,
     principal,
 )
+from scenarios.kubernetes.traffic import TCP_MESSAGE, Result, Traffic, judge
 
 # A second namespace that calls Bookinfo and is called by it.
 NEIGHBOURS = "neighbours"

@@ -6,10 +6,10 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from kube import BED, Cluster, Json
-from traffic import istio_directory
-
-from stories.istio_setup import Namespace, service
+from scenarios.harness import Json
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.stories.istio_setup import Namespace, service
+from scenarios.kubernetes.traffic import istio_directory
 
 IMAGE = "localhost/istio-echo:1"
 PORTS = {"http": 8080, "http2": 8081, "grpc": 7070, "tcp": 9090, "tcp-first": 9091, "https": 8443}

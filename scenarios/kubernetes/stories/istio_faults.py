@@ -4,13 +4,12 @@ shown where it has no business."""
 import subprocess
 from pathlib import Path
 
-from kube import Cluster, Failed, eventually
-from mesh import SYSTEM, Mesh
-from traffic import IMAGE, Traffic
-
-from stories import istio_echo as echo
-from stories.istio_protocols import OURS, THEIRS
-from stories.istio_setup import (
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import istio_echo as echo
+from scenarios.kubernetes.stories.istio_protocols import OURS, THEIRS
+from scenarios.kubernetes.stories.istio_setup import (
     ISTHMUS,
     ISTIO,
     ISTIO_SYSTEM,
@@ -30,6 +29,7 @@ from stories.istio_setup import (
     proxies,
     service,
 )
+from scenarios.kubernetes.traffic import IMAGE, Traffic
 
 MOVING = "moving"
 # The alert with which our components refuse a certificate, as Go prints it. Any other error would not show what was refused.

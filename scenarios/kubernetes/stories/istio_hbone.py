@@ -3,13 +3,12 @@ of HBONE stand in for it."""
 
 from pathlib import Path
 
-import packets
-from kube import Failed, eventually
-from mesh import Mesh
-
-from stories import istio_echo as echo
-from stories.istio_protocols import OURS
-from stories.istio_setup import (
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes import packets
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import istio_echo as echo
+from scenarios.kubernetes.stories.istio_protocols import OURS
+from scenarios.kubernetes.stories.istio_setup import (
     ISTHMUS,
     Checks,
     Namespace,

@@ -3,11 +3,11 @@
 import contextlib
 import json
 
-from kube import BED, Cluster, Failed, Json, eventually, run
-from mesh import SHOP, SYSTEM, Mesh
-
-from stories.istio_bookinfo import ISTIO_INGRESS, NEIGHBOURS, Bookinfo
-from stories.istio_setup import (
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.stories.istio_bookinfo import ISTIO_INGRESS, NEIGHBOURS, Bookinfo
+from scenarios.kubernetes.stories.istio_setup import (
     ISTIO_SYSTEM,
     WATCH,
     Checks,

@@ -5,11 +5,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from kube import Failed, Json, eventually
-from mesh import SYSTEM, Mesh
-
-from stories.upgrade import CHART
-from stories.workload_namespace import PORT, manifest, namespace, pod, service
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.upgrade import CHART
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest, namespace, pod, service
 
 # What the wrappers of Jobs do before and after their work.
 WRAPPER = """

@@ -4,12 +4,11 @@ Istio has to meet it with itself too."""
 import itertools
 from pathlib import Path
 
-import packets
-from kube import Json, eventually
-from mesh import Mesh
-
-from stories import istio_echo as echo
-from stories.istio_setup import (
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes import packets
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import istio_echo as echo
+from scenarios.kubernetes.stories.istio_setup import (
     ISTHMUS,
     ISTIO,
     Checks,

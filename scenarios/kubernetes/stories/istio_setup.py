@@ -9,9 +9,10 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import BED, Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
-from traffic import Traffic, istio_directory
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.traffic import Traffic, istio_directory
 
 ISTIO_SYSTEM = "istio-system"
 # The labels with which a namespace chooses its mesh.

@@ -1,9 +1,8 @@
 """A move in one of two clusters that Istio joins over two networks."""
 
-from kube import Failed
-from mesh import Mesh
-
-from stories.istio_setup import (
+from scenarios.harness import Failed
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.istio_setup import (
     ISTIO,
     WATCH,
     Namespace,

@@ -8,10 +8,10 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import BED, ROOT, Cluster, Failed, Isthmus, eventually, run
-from mesh import SHOP, Mesh
-
-from stories import install, upgrade
+from scenarios.harness import ROOT, Failed, eventually, run
+from scenarios.kubernetes.kube import BED, Cluster, Isthmus
+from scenarios.kubernetes.mesh import SHOP, Mesh
+from scenarios.kubernetes.stories import install, upgrade
 
 RELEASES = ROOT / "scenarios/tests/releases"
 

@@ -1,10 +1,9 @@
 """Control uses every permission that it has, and requests nothing else."""
 
-from kube import Failed, eventually
-from mesh import BOOKINFO, SHOP, SYSTEM, Mesh
-from rbac import Permission, compare, permissions, report, requests
-
-from stories.wasm_plugins import plugin_fails_closed
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import BOOKINFO, SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.rbac import Permission, compare, permissions, report, requests
+from scenarios.kubernetes.stories.wasm_plugins import plugin_fails_closed
 
 ACCOUNT = "control"
 KINDS = "roles,clusterroles,rolebindings,clusterrolebindings"

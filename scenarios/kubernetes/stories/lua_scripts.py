@@ -2,8 +2,9 @@
 
 import re
 
-from kube import ROOT, Cluster, Failed, eventually
-from mesh import SHOP, Mesh
+from scenarios.harness import ROOT, Failed, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 GUIDE = ROOT / "docs/traffic/lua.md"
 URL = "http://ratings:9080/ratings/0"

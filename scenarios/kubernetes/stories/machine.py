@@ -10,8 +10,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from kube import BED, Failed, Skipped, eventually, run
-from mesh import SHOP, Mesh
+from scenarios.harness import Failed, Skipped, eventually, run
+from scenarios.kubernetes.kube import BED
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 IMAGE = "localhost/psql:1"
 CALLERS = ["billing", "intruder"]

@@ -2,15 +2,15 @@
 
 import json
 
-from kube import Cluster, Failed, Json, eventually
-from mesh import Mesh
-
-from stories import node_setup
-from stories.clusterset_setup import export, host, wait_for
-from stories.dashboard import expect
-from stories.node_setup import NODE_VALUES, SERVER, TCP_PORT, Node
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import PORT, Namespace
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.clusterset_setup import export, host, wait_for
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.node_setup import NODE_VALUES, SERVER, TCP_PORT, Node
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import PORT, Namespace
 
 EARLY = "early"
 

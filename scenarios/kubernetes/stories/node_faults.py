@@ -8,16 +8,15 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-from kube import Failed, Json, eventually
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.clusterset_setup import wait_for
-from stories.dashboard import expect
-from stories.faults import require_fault_command
-from stories.node_setup import AGENTS, GATE, NODE_VALUES, SERVER, TCP_PORT, Node
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import Namespace
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.clusterset_setup import wait_for
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.node_setup import AGENTS, GATE, NODE_VALUES, SERVER, TCP_PORT, Node
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import Namespace
 
 # The pods with a sidecar that stay for the whole story.
 RESIDENTS = [SERVER, "client"]

@@ -5,13 +5,13 @@ import json
 import re
 from collections.abc import Iterator
 
-from kube import Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories.clusterset_setup import wait_for, without_sidecar
-from stories.dashboard import expect
-from stories.upgrade import CHART
-from stories.workload_namespace import PORT, Namespace, manifest, service
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.clusterset_setup import wait_for, without_sidecar
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.upgrade import CHART
+from scenarios.kubernetes.stories.workload_namespace import PORT, Namespace, manifest, service
 
 AGENTS = "daemonset/isthmus-node"
 AGENT_SELECTOR = "app.kubernetes.io/component=node"

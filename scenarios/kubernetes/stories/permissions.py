@@ -3,11 +3,10 @@
 import json
 import subprocess
 
-from kube import Skipped, eventually
-from mesh import SHOP, SYSTEM, Mesh
-
-from stories.dashboard import expect
-from stories.upgrade import CHART
+from scenarios.harness import Skipped, eventually
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.stories.dashboard import expect
+from scenarios.kubernetes.stories.upgrade import CHART
 
 
 def authors(mesh: Mesh) -> None:

@@ -1,13 +1,13 @@
 """The block for clusterset.local in a CoreDNS of another version."""
 
-from kube import BED, Cluster, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories.ambient_setup import set_values
-from stories.clusterset_setup import corefile, export, host, without_sidecar
-from stories.clusterset_zone import RELOAD_SECONDS
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import Namespace, service
+from scenarios.harness import eventually, run
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.ambient_setup import set_values
+from scenarios.kubernetes.stories.clusterset_setup import corefile, export, host, without_sidecar
+from scenarios.kubernetes.stories.clusterset_zone import RELOAD_SECONDS
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import Namespace, service
 
 DEPLOYMENT = "deployment/coredns"
 OLD_IMAGE = "localhost/coredns:1.8.4"

@@ -2,16 +2,15 @@
 
 import json
 
-from kube import eventually
-from mesh import Mesh
-
-from stories.ambient_detours import entry
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside
-from stories.clusterset_setup import export, host, server, service_of, wait_until_alive
-from stories.platform_setup import SETTINGS, has_mesh
-from stories.pod_networks import MODES, STRICT, in_mode, need_variant
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import PORT
+from scenarios.harness import eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_detours import entry
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside
+from scenarios.kubernetes.stories.clusterset_setup import export, host, server, service_of, wait_until_alive
+from scenarios.kubernetes.stories.platform_setup import SETTINGS, has_mesh
+from scenarios.kubernetes.stories.pod_networks import MODES, STRICT, in_mode, need_variant
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 JAVA = "localhost/java:1"
 

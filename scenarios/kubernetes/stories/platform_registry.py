@@ -2,13 +2,12 @@
 
 import re
 
-from kube import Failed, eventually
-from mesh import Mesh
-
-from stories.platform_setup import IMAGES, PULL_SECRET, add_pull_secret, installed_image, on_node
-from stories.pod_networks import need_variant
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import Namespace
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.platform_setup import IMAGES, PULL_SECRET, add_pull_secret, installed_image, on_node
+from scenarios.kubernetes.stories.pod_networks import need_variant
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import Namespace
 
 # The words of containerd 1 and 2.
 REFUSAL = re.compile("401 Unauthorized|no basic auth credentials")

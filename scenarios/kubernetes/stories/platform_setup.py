@@ -1,9 +1,9 @@
 """What the tests of the variants share: commands on the node, and an installation that uses the registry if there is one."""
 
-from kube import BED, Cluster, Failed, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories.istio_setup import SMALL
+from scenarios.harness import Failed, eventually, run
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.istio_setup import SMALL
 
 # The usage of testbed/up has these.
 REGISTRY = "registry.test:5000"

@@ -5,11 +5,10 @@ import re
 import subprocess
 import time
 
-from kube import ROOT, Failed, Json, eventually
-from mesh import Mesh
-
-from stories.platform_setup import REGISTRY, add_pull_secret, install, installed_image, on_node
-from stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, service
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.platform_setup import REGISTRY, add_pull_secret, install, installed_image, on_node
+from scenarios.kubernetes.stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, service
 
 # The time for which the image of a pod is missing.
 PULL_SECONDS = 10

@@ -3,10 +3,9 @@
 import json
 import re
 
-from kube import Failed, eventually
-from mesh import Mesh
-
-from stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, namespace, service
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.workload_namespace import PORT, WITHOUT_SIDECAR, Namespace, manifest, namespace, service
 
 NODE_LABEL = "kubernetes.io/hostname"
 # With two pods and no affinity, one pod answers all of them once in half a million runs.

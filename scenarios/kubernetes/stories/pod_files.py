@@ -2,8 +2,9 @@
 
 import json
 
-from kube import Cluster, Failed, Json
-from mesh import SHOP, Mesh
+from scenarios.harness import Failed, Json
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 KEY = "private-key"
 # As ssh, git and databases want it for private keys.

@@ -2,13 +2,12 @@
 
 from collections.abc import Callable
 
-from kube import Json, Skipped
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside, with_sidecar
-from stories.clusterset_setup import export, host, service_of
-from stories.restricted_namespaces import findings
-from stories.workload_namespace import manifest
+from scenarios.harness import Json, Skipped
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, outside, with_sidecar
+from scenarios.kubernetes.stories.clusterset_setup import export, host, service_of
+from scenarios.kubernetes.stories.restricted_namespaces import findings
+from scenarios.kubernetes.stories.workload_namespace import manifest
 
 MODES = ["sidecar", "ambient"]
 STRICT = manifest("security.istio.io/v1", "PeerAuthentication", "default", {"mtls": {"mode": "STRICT"}})

@@ -2,22 +2,17 @@
 
 import json
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-from kube import BED, ROOT, Cluster, Failed, Json, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories import install
-from stories.upgrade import CHART
-
-sys.path.append(str(ROOT))
-
-from resolvers import HOST, RESOLVERS, ZONE, Resolvers, name_server_of
-from visitors import Visitors
-
+from scenarios.harness import Failed, Json, eventually, run
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.resolvers import HOST, RESOLVERS, ZONE, Resolvers, name_server_of
+from scenarios.kubernetes.stories import install
+from scenarios.kubernetes.stories.upgrade import CHART
+from scenarios.kubernetes.visitors import Visitors
 from scenarios.readiness.credentials import certificate
 
 TTL = 20

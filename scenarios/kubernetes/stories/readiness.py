@@ -3,13 +3,19 @@
 import re
 import subprocess
 
-from kube import Failed, Json, eventually
-from mesh import Mesh
-
-from stories.ambient_setup import AMBIENT, AmbientNamespace, ambient_namespace, service_account, with_account, with_container
-from stories.clusterset_setup import SECONDS, export, fault, host, server, service_of, wait_until_alive
-from stories.faults import require_fault_command
-from stories.workload_namespace import PORT, manifest
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.ambient_setup import (
+    AMBIENT,
+    AmbientNamespace,
+    ambient_namespace,
+    service_account,
+    with_account,
+    with_container,
+)
+from scenarios.kubernetes.stories.clusterset_setup import SECONDS, export, fault, host, server, service_of, wait_until_alive
+from scenarios.kubernetes.stories.faults import require_fault_command
+from scenarios.kubernetes.stories.workload_namespace import PORT, manifest
 
 ORDERS_POD = "echo-v1-orders"
 

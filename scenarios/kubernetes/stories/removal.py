@@ -8,16 +8,23 @@ import re
 import time
 from collections.abc import Iterator
 
-from kube import BED, Failed, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories import node_setup
-from stories.ambient_setup import GENERATION_SELECTOR, ISTIO_LABEL, STORY_LABEL, AmbientNamespace, outside, pod_names
-from stories.ambient_streams import Tcp, open_streams
-from stories.cni_plugin import PLUGIN
-from stories.node_setup import AGENT_SELECTOR, AGENTS, SERVER
-from stories.upgrade import CHART
-from stories.workload_namespace import PORT
+from scenarios.harness import Failed, eventually, run
+from scenarios.kubernetes.kube import BED
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories import node_setup
+from scenarios.kubernetes.stories.ambient_setup import (
+    GENERATION_SELECTOR,
+    ISTIO_LABEL,
+    STORY_LABEL,
+    AmbientNamespace,
+    outside,
+    pod_names,
+)
+from scenarios.kubernetes.stories.ambient_streams import Tcp, open_streams
+from scenarios.kubernetes.stories.cni_plugin import PLUGIN
+from scenarios.kubernetes.stories.node_setup import AGENT_SELECTOR, AGENTS, SERVER
+from scenarios.kubernetes.stories.upgrade import CHART
+from scenarios.kubernetes.stories.workload_namespace import PORT
 
 ON = "ambient.enabled=true"
 

@@ -3,10 +3,10 @@
 import json
 import subprocess
 
-from kube import ROOT, Cluster, Failed, Json, eventually
-from mesh import Mesh
-
-from stories.dashboard import expect
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.dashboard import expect
 
 FOLDER = ROOT / "scenarios/kubernetes"
 EXPECTED = {

@@ -2,10 +2,10 @@
 
 import json
 
-from kube import Cluster, Json, eventually
-from mesh import SERVICES, SHOP, SYSTEM, Mesh
-
-from stories.least_privilege import collect_metrics
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SERVICES, SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.stories.least_privilege import collect_metrics
 
 
 def failover(mesh: Mesh) -> None:

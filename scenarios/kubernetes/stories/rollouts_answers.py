@@ -8,12 +8,11 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import NamedTuple
 
-from kube import Failed, eventually
-from mesh import Mesh
-from traffic import Result, Traffic
-
-from stories.istio_setup import manifest
-from stories.rollouts_tools import Greeter
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.istio_setup import manifest
+from scenarios.kubernetes.stories.rollouts_tools import Greeter
+from scenarios.kubernetes.traffic import Result, Traffic
 
 # Only the greeter writes such a body. So a 500 with this body is the application's, and any other error is the mesh's.
 GREETING = re.compile(r"(v\d+) from \S+ on (\S+)\n")

@@ -2,12 +2,11 @@
 
 import time
 
-from kube import Failed
-from mesh import Mesh
-
-from stories.rollouts_answers import share
-from stories.rollouts_setup import Setup, rollouts
-from stories.rollouts_tools import Argo, ArgoWithServices, Flagger, FlaggerWithGatewayApi, Greeter
+from scenarios.harness import Failed
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.rollouts_answers import share
+from scenarios.kubernetes.stories.rollouts_setup import Setup, rollouts
+from scenarios.kubernetes.stories.rollouts_tools import Argo, ArgoWithServices, Flagger, FlaggerWithGatewayApi, Greeter
 
 SENDER = "local"
 

@@ -2,12 +2,11 @@
 
 import time
 
-from kube import Failed, eventually
-from mesh import Mesh
-
-from stories.rollouts_answers import share
-from stories.rollouts_setup import Setup, cut_off, query, rollouts
-from stories.rollouts_tools import Argo, Flagger, Greeter
+from scenarios.harness import Failed, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.rollouts_answers import share
+from scenarios.kubernetes.stories.rollouts_setup import Setup, cut_off, query, rollouts
+from scenarios.kubernetes.stories.rollouts_tools import Argo, Flagger, Greeter
 
 # The standard deviation of a random share of 10 % among this many requests is 0.6 points, so a correct split stays within 2.
 SAMPLE = 2500

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from guide import Guide, contexts
-from kube import BED, ROOT, Cluster, Failed, eventually, run
-from mesh import SYSTEM, Mesh
-
-from stories.clusterset_setup import wait_until_alive
-from stories.istio_setup import SMALL, Checks, has
-from stories.rollouts_answers import Answers
-from stories.rollouts_tools import Greeter
+from scenarios.harness import ROOT, Failed, eventually, run
+from scenarios.kubernetes.guide import Guide, contexts
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.clusterset_setup import wait_until_alive
+from scenarios.kubernetes.stories.istio_setup import SMALL, Checks, has
+from scenarios.kubernetes.stories.rollouts_answers import Answers
+from scenarios.kubernetes.stories.rollouts_tools import Greeter
 
 EXAMPLES = ROOT / "deploy/examples/rollouts"
 

@@ -4,8 +4,12 @@ import abc
 import json
 from collections.abc import Callable
 from datetime import datetime
+from typing import TypeVar
 
-from kube import Cluster, Failed, Json, T, eventually
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+
+T = TypeVar("T")
 
 VERSION = "app.kubernetes.io/version"
 # A release takes a minute or two on an idle machine.

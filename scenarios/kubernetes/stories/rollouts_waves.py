@@ -5,11 +5,10 @@ import subprocess
 import time
 from typing import NamedTuple
 
-from kube import Failed, Json, eventually
-from mesh import Mesh
-
-from stories.rollouts_setup import Setup, cut_off, rollouts
-from stories.rollouts_tools import Argo, Flagger, Greeter, epoch, wait_for
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.mesh import Mesh
+from scenarios.kubernetes.stories.rollouts_setup import Setup, cut_off, rollouts
+from scenarios.kubernetes.stories.rollouts_tools import Argo, Flagger, Greeter, epoch, wait_for
 
 # The soak time of the guide's ServiceExport.
 SOAK_SECONDS = 30

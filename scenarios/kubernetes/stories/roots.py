@@ -2,11 +2,11 @@
 
 import time
 
-from kube import Cluster, Json, eventually
-from mesh import SHOP, SYSTEM, Mesh
-from rbac import requests
-
-from stories.dashboard import expect
+from scenarios.harness import Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
+from scenarios.kubernetes.rbac import requests
+from scenarios.kubernetes.stories.dashboard import expect
 
 # Control compares the ConfigMaps once a minute.
 SECONDS = 65

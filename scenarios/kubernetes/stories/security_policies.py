@@ -2,8 +2,9 @@
 
 import json
 
-from kube import ROOT, Cluster, Failed, Json, eventually
-from mesh import SHOP, Mesh
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 POD = "echo-v1-guarded"
 URL = f"http://guarded.{SHOP}.svc.clusterset.local:9080"

@@ -7,15 +7,15 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-from kube import BED, Cluster, Failed, Skipped, eventually
-from mesh import SYSTEM, Mesh
-
-from stories.ambient_setup import AmbientNamespace, ambient_namespace, pod_names, set_values
-from stories.ambient_streams import open_streams
-from stories.clusterset_setup import export, host
-from stories.gateway_rollout import GATEWAYS
-from stories.node_setup import TCP_PORT
-from stories.workload_namespace import PORT, service
+from scenarios.harness import Failed, Skipped, eventually
+from scenarios.kubernetes.kube import BED, Cluster
+from scenarios.kubernetes.mesh import SYSTEM, Mesh
+from scenarios.kubernetes.stories.ambient_setup import AmbientNamespace, ambient_namespace, pod_names, set_values
+from scenarios.kubernetes.stories.ambient_streams import open_streams
+from scenarios.kubernetes.stories.clusterset_setup import export, host
+from scenarios.kubernetes.stories.gateway_rollout import GATEWAYS
+from scenarios.kubernetes.stories.node_setup import TCP_PORT
+from scenarios.kubernetes.stories.workload_namespace import PORT, service
 
 DELAY_SECONDS = 60
 # Less than the gateways' own limit of 180 s, so that a gateway which misses its successor fails the story.

@@ -1,7 +1,8 @@
 """A namespace that an attacker controls."""
 
-from kube import ROOT, Cluster, Failed, Json, eventually
-from mesh import SHOP, SYSTEM, Mesh
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, SYSTEM, Mesh
 
 TENANT = "attackers"
 

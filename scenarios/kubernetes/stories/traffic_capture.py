@@ -3,8 +3,9 @@
 import json
 import re
 
-from kube import ROOT, Cluster, Failed, Json, eventually
-from mesh import SHOP, Mesh
+from scenarios.harness import ROOT, Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 NAMESPACE = "capture"
 

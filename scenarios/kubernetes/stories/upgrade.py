@@ -6,8 +6,9 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from kube import ROOT, Cluster, Failed, Json, Skipped, eventually
-from mesh import BOOKINFO, SHOP, SYSTEM, Mesh
+from scenarios.harness import ROOT, Failed, Json, Skipped, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import BOOKINFO, SHOP, SYSTEM, Mesh
 
 CHART = ROOT / "deploy/helm/isthmus"
 POLICIES = "failoverpolicies.isthmus.dev"

@@ -1,7 +1,8 @@
 """A WasmPlugin cannot run, so it denies its requests unless it fails open."""
 
-from kube import Cluster, eventually
-from mesh import SHOP, Mesh
+from scenarios.harness import eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 URL = "http://ratings:9080/ratings/0"
 CRD = """

@@ -5,8 +5,9 @@ import contextlib
 import ssl
 from collections.abc import Iterator
 
-from kube import ROOT, Cluster, Failed, eventually, run
-from mesh import SHOP, Mesh
+from scenarios.harness import ROOT, Failed, eventually, run
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import SHOP, Mesh
 
 POD = "svid"
 # An empty gRPC message. The answer is a stream, so curl ends by its time limit.

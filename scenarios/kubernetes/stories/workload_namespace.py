@@ -4,8 +4,9 @@ import contextlib
 import json
 from collections.abc import Iterator
 
-from kube import Cluster, Failed, Json, eventually
-from mesh import Mesh
+from scenarios.harness import Failed, Json, eventually
+from scenarios.kubernetes.kube import Cluster
+from scenarios.kubernetes.mesh import Mesh
 
 # The port of the echo application.
 PORT = 9080

@@ -1,8 +1,8 @@
 """Policies and limits that may refuse the real callers after a failover."""
 
-from manifests import PORT, SECOND_PORT, operation, source
-from transport import Request
-from trial import BYSTANDER, IN_MESH, STANDBY, Kinds, Place, Trial
+from scenarios.readiness.manifests import PORT, SECOND_PORT, operation, source
+from scenarios.readiness.transport import Request
+from scenarios.readiness.trial import BYSTANDER, IN_MESH, STANDBY, Kinds, Place, Trial
 
 kinds = Kinds()
 OTHER_CALLER = "cluster.local/ns/office/sa/reports"

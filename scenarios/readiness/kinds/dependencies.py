@@ -1,7 +1,7 @@
 """Services, ports, exports and outside hosts that the standby may not reach."""
 
-from manifests import PORT, SECOND_PORT, App
-from trial import BYSTANDER, HOME_REGION, IN_MESH, STANDBY, Kinds, Place, Trial
+from scenarios.readiness.manifests import PORT, SECOND_PORT, App
+from scenarios.readiness.trial import BYSTANDER, HOME_REGION, IN_MESH, STANDBY, Kinds, Place, Trial
 
 kinds = Kinds()
 

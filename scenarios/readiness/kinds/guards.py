@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
-from manifests import PORT, App, Manifest, operation, source
-from transport import Request
-from trial import Kinds, Place, Trial
+from scenarios.readiness.manifests import PORT, App, Manifest, operation, source
+from scenarios.readiness.transport import Request
+from scenarios.readiness.trial import Kinds, Place, Trial
 
 kinds = Kinds()
 ADMIN = operation(paths=["/admin*"])

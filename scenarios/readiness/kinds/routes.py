@@ -1,7 +1,7 @@
 """Routes, subsets and releases that have not reached all clusters."""
 
-from manifests import PORT, App
-from trial import BYSTANDER, IN_MESH, STANDBY, Kinds, Place, Trial
+from scenarios.readiness.manifests import PORT, App
+from scenarios.readiness.trial import BYSTANDER, IN_MESH, STANDBY, Kinds, Place, Trial
 
 kinds = Kinds()
 

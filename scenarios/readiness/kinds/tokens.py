@@ -1,9 +1,9 @@
 """Rules for JSON Web Tokens, which may refuse the real tokens or accept others."""
 
-from credentials import ISSUER, KEY, bearer, key_set
-from manifests import PORT, App, Manifest, source
-from transport import Request
-from trial import Call, Kinds, Place, Trial
+from scenarios.readiness.credentials import ISSUER, KEY, bearer, key_set
+from scenarios.readiness.manifests import PORT, App, Manifest, source
+from scenarios.readiness.transport import Request
+from scenarios.readiness.trial import Call, Kinds, Place, Trial
 
 kinds = Kinds()
 

@@ -1,8 +1,8 @@
 """Public hosts, whose visitors move to the ingress of the standby."""
 
-from manifests import ROOT_NAMESPACE, App, Manifest, operation, source
-from transport import Request
-from trial import Kinds, Trial
+from scenarios.readiness.manifests import ROOT_NAMESPACE, App, Manifest, operation, source
+from scenarios.readiness.transport import Request
+from scenarios.readiness.trial import Kinds, Trial
 
 kinds = Kinds()
 
