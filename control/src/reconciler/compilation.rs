@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use isthmus_config::compile::finding::NO_ADDRESS;
+use isthmus_config::compile::internal::is_missing_address;
 use isthmus_dashboard::summary::ReportedProblem;
 use isthmus_mesh::statement::annex::Annex;
 
@@ -159,7 +159,7 @@ impl Reconciler {
         let current = files.iter().flat_map(|file| diagnostics_of(&compiled.diagnostics, file));
         let mut new: Vec<_> = current.filter(|one| !known.contains(one)).collect();
         // A lack of addresses is one problem, although it concerns other services after each change in the mesh.
-        let lacks_address = |diagnostic: &Diagnostic| diagnostic.reason.contains(NO_ADDRESS);
+        let lacks_address = |diagnostic: &Diagnostic| is_missing_address(diagnostic.kind, &diagnostic.field);
         if new.iter().copied().any(lacks_address) {
             let mut is_lack_logged = self.compiled.diagnostics.iter().any(lacks_address);
             new.retain(|one| !lacks_address(one) || !std::mem::replace(&mut is_lack_logged, true));

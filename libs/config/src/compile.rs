@@ -56,6 +56,8 @@ mod gateway_scope;
 pub mod ingress;
 mod ingress_owners;
 mod inputs;
+#[doc(hidden)]
+pub mod internal;
 mod istio_resources;
 mod misplaced;
 mod postponed;

@@ -14,6 +14,7 @@
 //! | [`readiness`] | whether a cluster could take over the calls that another cluster serves |
 
 pub mod analysis;
+mod compat;
 pub mod compile;
 pub mod explain;
 pub mod readiness;

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use isthmus_config::{
     analysis::{InputFile, Level, Message, analyze},
+    compile::internal::superfluous_fields,
     resource::{config_map, istio::security},
 };
 use isthmus_mesh::model::ingress::ISTIO_NAMES_VALUE;
@@ -87,7 +88,7 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
         if message.reason.contains(ISTIO_NAMES_VALUE) {
             warning =
                 warning.remedy("change nothing while Istio's gateway runs; do this when you replace that gateway");
-        } else if kind == "EnvoyFilter" && !message.is_advice && message.reason.ends_with("remove it") {
+        } else if kind == "EnvoyFilter" && is_superfluous(&message.field, object) {
             warning = warning.remedy("Istio's proxies may need it, so remove it only after they have moved");
         }
         return reach::of_selector(warning, object, mesh);
@@ -103,6 +104,12 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     } else {
         reach::of_selector(error, object, mesh)
     }
+}
+
+/// Returns true if the mesh advises to remove a field of an EnvoyFilter.
+fn is_superfluous(field: &str, filter: &Value) -> bool {
+    let spec = filter.get("spec").and_then(|spec| serde_json::from_value(spec.clone()).ok());
+    spec.is_some_and(|spec| superfluous_fields(&spec).contains(field))
 }
 
 /// Splits a warning off an error, for the namespaces whose applications can move while Istio's gateways apply the object.

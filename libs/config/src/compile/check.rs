@@ -24,6 +24,8 @@ use super::{
 
 /// The most services that are reported for having no address. Thousands of equal findings would hide all others.
 const MAX_MISSING_ADDRESSES: usize = 20;
+/// The kind and the field of such a finding. The parser refuses an invalid name, so no other finding has both.
+pub(super) const MISSING_ADDRESS: (Kind, &str) = (Kind::Invalid, "metadata.name");
 
 /// Returns the findings that depend on several objects or services, in no order.
 pub(super) fn findings(
@@ -84,15 +86,8 @@ pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, inde
             "{name} {NO_ADDRESS} for the workloads of the demo: other services have all {count}. Remove services; the \
              address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
         );
-        Finding {
-            file,
-            position,
-            line: 0,
-            field: "metadata.name".into(),
-            kind: Kind::Invalid,
-            reason,
-            is_advice: false,
-        }
+        let (kind, field) = MISSING_ADDRESS;
+        Finding { file, position, line: 0, field: field.into(), kind, reason, is_advice: false }
     };
     let without = index.without_address.iter().filter_map(|name| services.get_key_value(name));
     without.take(MAX_MISSING_ADDRESSES).map(|(name, service)| finding(name, service)).collect()

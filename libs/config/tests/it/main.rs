@@ -3,5 +3,6 @@
 #![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used, reason = "a test that fails says so by a panic")]
 
 mod cluster_annotations;
+mod compat;
 mod compile;
 mod crds;

@@ -81,13 +81,9 @@ pub(crate) fn filters(
         return Err(("spec.targetRefs".into(), reason.into()));
     }
     let reading = Reading::default();
-    let patches = spec.config_patches.iter().enumerate();
-    let patches: Vec<_> =
-        patches.map(|(index, patch)| reading.root(patch, format!("spec.configPatches[{index}]"))).collect();
-    let patches = versions::select(patches, located.object.guard())?;
+    let patches = versions::select(patches_of(spec, &reading), located.object.guard())?;
     patches.iter().try_for_each(refuse_login)?;
-    let is_cluster = |patch: &&Node<'_>| patch.get("apply_to").is("CLUSTER") && patch.at("patch.operation").is("ADD");
-    let clusters = Clusters(patches.iter().filter(is_cluster).cloned().collect());
+    let clusters = Clusters(patches.iter().filter(|patch| is_cluster(patch)).cloned().collect());
     let mut filters = vec![];
     let mut bytes = 0;
     let is_called = |patch: &Node<'_>| {
@@ -96,7 +92,7 @@ pub(crate) fn filters(
     for patch in patches.iter().filter(|patch| !is_cluster(patch) || is_called(patch)) {
         let (level, own_conditions, actions) = translate(patch, &clusters)?;
         // Envoy's clusters belong to the whole proxy, so a script of any direction can call them.
-        let (directions, mut conditions) = if is_cluster(&patch) {
+        let (directions, mut conditions) = if is_cluster(patch) {
             (ALL_DIRECTIONS.into(), vec![])
         } else {
             matching::scope(&patch.get("match"), level)?
@@ -126,6 +122,28 @@ pub(crate) fn filters(
     let notes = reading.take_notes().into_iter();
     findings.extend(notes.map(|(field, reason)| located.finding(Kind::Unsupported, field, reason)));
     Ok(filters)
+}
+
+/// Returns the paths of the fields whose finding advises to remove them.
+#[must_use]
+pub fn superfluous_fields(spec: &EnvoyFilterSpec) -> BTreeSet<String> {
+    let reading = Reading::default();
+    let patches = versions::select(patches_of(spec, &reading), None).unwrap_or_default();
+    let clusters = Clusters(patches.iter().filter(|patch| is_cluster(patch)).cloned().collect());
+    for patch in &patches {
+        // A refusal is a finding of its own.
+        let _ = translate(patch, &clusters);
+    }
+    reading.superfluous.take()
+}
+
+fn patches_of<'a>(spec: &'a EnvoyFilterSpec, reading: &'a Reading) -> Vec<Node<'a>> {
+    let patches = spec.config_patches.iter().enumerate();
+    patches.map(|(index, patch)| reading.root(patch, format!("spec.configPatches[{index}]"))).collect()
+}
+
+fn is_cluster(patch: &Node<'_>) -> bool {
+    patch.get("apply_to").is("CLUSTER") && patch.at("patch.operation").is("ADD")
 }
 
 /// Returns the requests that a refused patch is for. What cannot be read is left out, which selects more requests.

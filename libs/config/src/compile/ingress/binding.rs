@@ -43,12 +43,21 @@ use crate::{
     },
 };
 
-// Why a Gateway does not serve a VirtualService.
-const NOT_EXPORTED: &str = "cannot see this object; add the namespace of its proxies to exportTo";
-const NO_HOST: &str = "exposes none of these hosts to this namespace; add them to one of its servers";
-const NO_ROUTE: &str = "has no server that a rule fits; check the ports, and write tls rules for PASSTHROUGH, tcp rules \
-                        for TCP and terminated TLS, and http rules for the rest";
-const TOO_LARGE: &str = "would get more than 14 MiB of routes from this object; divide it into several VirtualServices";
+/// Why a Gateway does not serve a VirtualService.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Unattached {
+    #[error("cannot see this object; add the namespace of its proxies to exportTo")]
+    NotExported,
+    #[error("exposes none of these hosts to this namespace; add them to one of its servers")]
+    NoHost,
+    #[error(
+        "has no server that a rule fits; check the ports, and write tls rules for PASSTHROUGH, tcp rules for TCP and \
+         terminated TLS, and http rules for the rest"
+    )]
+    NoRoute,
+    #[error("would get more than 14 MiB of routes from this object; divide it into several VirtualServices")]
+    TooLarge,
+}
 
 /// Returns the server at an index of a Gateway, without its routes.
 pub(super) fn server(index: usize, spec: &gateway::Server, tls: ServerTls) -> Server {
@@ -101,7 +110,7 @@ pub(super) fn compile(
             Ok(attachment) => output.attachments.push(attachment),
             Err(reason) => {
                 let finding = located.finding(Kind::Invalid, field, format!("Gateway {name} {reason}"));
-                output.findings.push(finding.advice_if(reason != TOO_LARGE));
+                output.findings.push(finding.advice_if(reason != Unattached::TooLarge));
             }
         }
     }
@@ -137,10 +146,10 @@ impl Bound<'_> {
         gateway: &Located,
         spec: &GatewaySpec,
         server_hosts: &ServerHosts,
-    ) -> Result<Attachment, &'static str> {
+    ) -> Result<Attachment, Unattached> {
         let namespace = gateway.namespace();
         if !SHARED_NAMESPACES.iter().chain([&namespace]).any(|to| is_exported(&self.located.object, Some(to))) {
-            return Err(NOT_EXPORTED);
+            return Err(Unattached::NotExported);
         }
         let mut virtual_hosts = vec![];
         let mut streams = vec![];
@@ -175,11 +184,11 @@ impl Bound<'_> {
                 }
             }
             if bytes > MAX_ROUTE_BYTES {
-                return Err(TOO_LARGE);
+                return Err(Unattached::TooLarge);
             }
         }
         if virtual_hosts.is_empty() && streams.is_empty() {
-            return Err(if has_host { NO_ROUTE } else { NO_HOST });
+            return Err(if has_host { Unattached::NoRoute } else { Unattached::NoHost });
         }
         let (created_ms, name, file) = precedence(self.located);
         let routes = IngressRoutes {

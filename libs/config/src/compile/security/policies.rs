@@ -27,7 +27,7 @@ use crate::{
         Body,
         istio::{
             authorization_policy::AuthorizationPolicySpec,
-            request_authentication::NO_DISCOVERY,
+            request_authentication::KeyProblem,
             security::{AUTHORIZATION, SecuritySpec},
         },
     },
@@ -112,9 +112,9 @@ impl Compiler<'_> {
                 self.add_authorization(resolved, &policy, MAX_BYTES)?;
             }
             SecuritySpec::Request(spec) => {
-                for (field, reason) in spec.warnings() {
-                    let is_advice = reason.starts_with(NO_DISCOVERY);
-                    self.output.findings.push(located.finding(Kind::Unsupported, field, reason).advice_if(is_advice));
+                for (field, problem) in spec.key_problems() {
+                    let finding = located.finding(Kind::Unsupported, field, problem.warning());
+                    self.output.findings.push(finding.advice_if(problem == KeyProblem::NoDiscovery));
                 }
                 let rules = spec.rules();
                 self.reserve(&(targets, gateways, &rules), MAX_BYTES)?;

@@ -66,7 +66,15 @@ pub(crate) struct Lookup<'a> {
     pub(crate) gateways: &'a StatusMap,
 }
 
-type Found = Result<Vec<Target>, (Kind, String)>;
+type Found = Result<Vec<Target>, NoTarget>;
+
+/// Why a reference leads to no workloads.
+enum NoTarget {
+    /// Only its waypoint could enforce the policy.
+    NeedsWaypoint,
+    /// Istio does not enforce the policy for this target either.
+    AsInIstio(Kind, String),
+}
 
 impl Resolved {
     pub(super) fn new(located: &Located, is_root: bool, lookup: &Lookup<'_>, own_gateways: &OwnGateways) -> Self {
@@ -97,11 +105,10 @@ impl Resolved {
                     targets.extend(found);
                 }
                 Ok(found) => targets.extend(found),
-                Err((kind, reason)) => {
-                    // Without a waypoint, Istio does not enforce the policy for this target either.
-                    let is_advice = reason != NEEDS_WAYPOINT;
-                    findings.push(located.finding(kind, field, reason).advice_if(is_advice));
+                Err(NoTarget::NeedsWaypoint) => {
+                    findings.push(located.finding(Kind::NotEnforced, field, NEEDS_WAYPOINT.into()));
                 }
+                Err(NoTarget::AsInIstio(kind, reason)) => findings.push(located.finding(kind, field, reason).advice()),
             }
         }
         if ingress_owners::have(located, is_root) {
@@ -160,7 +167,8 @@ impl Lookup<'_> {
                 self.gateways(&format!("of the class {name}"), self.objects.gateways().values().filter(is_of_class))
             }
             Some(TargetKind::GatewayClass) => {
-                Err((Kind::NotEnforced, "a policy for a GatewayClass must be in the root namespace; move it".into()))
+                let reason = "a policy for a GatewayClass must be in the root namespace; move it";
+                Err(NoTarget::AsInIstio(Kind::NotEnforced, reason.into()))
             }
             None => Ok(vec![]),
         }
@@ -213,7 +221,7 @@ impl Lookup<'_> {
         if selector_of(&binding.located).is_some() || matches!(subject, Subject::Entry(_)) {
             return Some(Ok(vec![]));
         }
-        Some(Err((Kind::NotEnforced, NEEDS_WAYPOINT.into())))
+        Some(Err(NoTarget::NeedsWaypoint))
     }
 
     /// Returns the proxies of those among some Gateways that the mesh serves.
@@ -221,7 +229,7 @@ impl Lookup<'_> {
         let targets: Vec<_> = wanted.filter_map(|gateway| self.proxies_of(gateway)).collect();
         if targets.is_empty() {
             let reason = format!("the mesh serves no Gateway {description}; create it or correct the name");
-            return Err((Kind::NoGateway, reason));
+            return Err(NoTarget::AsInIstio(Kind::NoGateway, reason));
         }
         Ok(targets)
     }
@@ -241,9 +249,8 @@ impl Lookup<'_> {
             _ => None,
         });
         let spec = spec.ok_or_else(|| {
-            let (kind, reason) = missing("Service", namespace, name);
             let hint = ServiceName::new(namespace, name).map(|name| gateway_names::missing_service_hint(&name));
-            (kind, reason + &hint.unwrap_or_default())
+            NoTarget::AsInIstio(Kind::NoService, missing("Service", namespace, name) + &hint.unwrap_or_default())
         })?;
         workloads(namespace, spec.selector.clone(), self.target_ports(namespace, spec).unwrap_or_default())
     }
@@ -272,7 +279,8 @@ impl Lookup<'_> {
             Body::ServiceEntry(spec) => Some(spec),
             _ => None,
         });
-        let spec = spec.ok_or_else(|| missing("ServiceEntry", namespace, name))?;
+        let spec =
+            spec.ok_or_else(|| NoTarget::AsInIstio(Kind::NoService, missing("ServiceEntry", namespace, name)))?;
         let ports = spec.ports.iter().map(|port| if port.target_port == 0 { port.number } else { port.target_port });
         workloads(namespace, spec.workload_selector.clone().unwrap_or_default().labels, ports.collect())
     }
@@ -282,7 +290,7 @@ fn workloads(namespace: &str, labels: BTreeMap<String, String>, ports: BTreeSet<
     if labels.is_empty() {
         let reason = "the target selects no workloads, and only the proxy of a destination enforces a policy; select \
                       the workloads, or an egress gateway, by their labels";
-        return Err((Kind::NotEnforced, reason.into()));
+        return Err(NoTarget::AsInIstio(Kind::NotEnforced, reason.into()));
     }
     Ok(vec![Target {
         namespace: Some(namespace.into()),
@@ -292,6 +300,6 @@ fn workloads(namespace: &str, labels: BTreeMap<String, String>, ports: BTreeSet<
     }])
 }
 
-fn missing(kind: &str, namespace: &str, name: &str) -> (Kind, String) {
-    (Kind::NoService, format!("there is no {kind} {namespace}/{name} in this cluster; create it or correct the name"))
+fn missing(kind: &str, namespace: &str, name: &str) -> String {
+    format!("there is no {kind} {namespace}/{name} in this cluster; create it or correct the name")
 }

@@ -103,14 +103,10 @@ impl RequestAuthenticationSpec {
         self.jwt_rules.iter().enumerate().flat_map(of_rule).collect()
     }
 
-    /// Returns the path and the reason of each valid rule that can never have keys.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<(String, String)> {
-        let of_rule = |(index, rule): (usize, &JwtRuleSpec)| {
-            let (cause, remedy) = rule.key_warning()?;
-            Some((format!("spec.jwtRules[{index}]"), format!("{cause}, so the rule accepts no token; {remedy}")))
-        };
-        self.jwt_rules.iter().enumerate().filter_map(of_rule).collect()
+    /// Returns the path and the problem of each valid rule that can never have keys.
+    pub(crate) fn key_problems(&self) -> impl Iterator<Item = (String, KeyProblem)> {
+        let rules = self.jwt_rules.iter().enumerate();
+        rules.filter_map(|(index, rule)| Some((format!("spec.jwtRules[{index}]"), rule.key_problem()?)))
     }
 
     /// Returns the rules for proxies.
@@ -120,8 +116,25 @@ impl RequestAuthenticationSpec {
     }
 }
 
-/// How the warning begins for a rule whose keys nobody could find.
-pub(crate) const NO_DISCOVERY: &str = "the issuer is no URL for OpenID discovery";
+/// Why a valid rule can never have keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum KeyProblem {
+    #[error("the issuer is no URL for OpenID discovery")]
+    NoDiscovery,
+    #[error("proxies fetch no keys from their own host or link")]
+    LocalServer,
+}
+
+impl KeyProblem {
+    /// Returns the cause with its effect and its remedy.
+    pub(crate) fn warning(self) -> String {
+        let remedy = match self {
+            Self::NoDiscovery => "set jwksUri or jwks",
+            Self::LocalServer => "set jwks, or name a service",
+        };
+        format!("{self}, so the rule accepts no token; {remedy}")
+    }
+}
 
 impl JwtRuleSpec {
     pub(crate) fn rule(&self) -> JwtRule {
@@ -174,13 +187,13 @@ impl JwtRuleSpec {
         })
     }
 
-    pub(crate) fn key_warning(&self) -> Option<(&'static str, &'static str)> {
+    pub(crate) fn key_problem(&self) -> Option<KeyProblem> {
         let (KeySource::JwksUri(url) | KeySource::Discovery(url)) = self.keys() else { return None };
         let Ok(Url { host, .. }) = url.parse::<Url>() else {
-            return Some((NO_DISCOVERY, "set jwksUri or jwks"));
+            return Some(KeyProblem::NoDiscovery);
         };
         let is_local = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(is_local_everywhere);
-        is_local.then_some(("proxies fetch no keys from their own host or link", "set jwks, or name a service"))
+        is_local.then_some(KeyProblem::LocalServer)
     }
 
     pub(crate) fn list_errors(&self) -> Vec<(&'static str, String)> {
@@ -243,7 +256,11 @@ mod tests {
     #[test]
     fn a_rule_that_can_never_have_keys_is_valid_with_a_warning() {
         for (rule, warnings) in [("issuer: a", 1), ("jwksUri: 'http://[::1]/'", 1), ("issuer: 'http://10.0.0.1'", 0)] {
-            assert_eq!((spec(rule).validation_errors().len(), spec(rule).warnings().len()), (0, warnings), "{rule}");
+            assert_eq!(
+                (spec(rule).validation_errors().len(), spec(rule).key_problems().count()),
+                (0, warnings),
+                "{rule}"
+            );
         }
     }
 

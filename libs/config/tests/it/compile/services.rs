@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use isthmus_config::compile::{
     Compiled,
     finding::{Kind, NO_ADDRESS},
+    internal::is_missing_address,
 };
 use isthmus_mesh::{
     model::{EndpointState, Resource},
@@ -39,11 +40,8 @@ fn services_without_a_loopback_address_are_reported_only_if_a_sidecar_listens_fo
     for (address, expected) in [("127.2.11.1:15006", 2), ("127.2.101.1:15006", 0), ("10.96.0.7:15006", 0)] {
         west.workloads[0].address = address.parse().unwrap();
         let findings = west.compile().findings;
-        assert_eq!(
-            findings.iter().filter(|finding| finding.reason.contains(NO_ADDRESS)).count(),
-            expected,
-            "{address}"
-        );
+        let missing = findings.iter().filter(|finding| is_missing_address(finding.kind, &finding.field));
+        assert_eq!(missing.filter(|finding| finding.reason.contains(NO_ADDRESS)).count(), expected, "{address}");
     }
 }
 

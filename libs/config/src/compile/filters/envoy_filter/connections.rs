@@ -35,7 +35,7 @@ fn buffer_limit(written: &Node<'_>) -> Translated<usize> {
     // Helm writes large numbers with an exponent.
     let bytes = written.number::<f64>()? as usize;
     if bytes < ScriptLimits::DEFAULT_BODY {
-        written.note("it has no effect, because it can only raise the 1 MiB of a body that scripts hold; remove it");
+        written.note_superfluous("it has no effect, because it can only raise the 1 MiB of a body that scripts hold");
     } else if bytes > ScriptLimits::MAX_BODY {
         written.note("a script holds at most 128 MiB of a body; read larger ones with bodyChunks()");
     }
@@ -65,7 +65,7 @@ pub(super) fn connection_manager(config: &Node<'_>, server_name: Option<StringMa
     let parts = config.get("set_current_client_cert_details");
     for name in ["subject", "cert", "dns", "uri"] {
         if !parts.get(name).flag_or(true)? {
-            parts.get(name).note("it has no effect, because x-forwarded-client-cert always has this part; remove it");
+            parts.get(name).note_superfluous("it has no effect, because x-forwarded-client-cert always has this part");
         }
     }
     let settings = ConnectionSettings {
@@ -87,7 +87,7 @@ pub(super) fn connection_manager(config: &Node<'_>, server_name: Option<StringMa
 pub(super) fn request_id(config: &Node<'_>) -> Translated<Option<Action>> {
     let generates = config.get("generate_request_id");
     if !generates.flag_or(true)? {
-        generates.note("a request without an ID still gets one while access logs or tracing are on; remove it");
+        generates.note_superfluous("a request without an ID still gets one while access logs or tracing are on");
     }
     let is_in_response = config.get("always_set_request_id_in_response").flag_or(false)?;
     Ok((is_in_response || generates.flag_or(false)?).then_some(Action::RequestId { is_in_response }))

@@ -79,7 +79,7 @@ fn accept_defaults(config: &Node<'_>) -> Translated<()> {
     }
     let extended_connect = config.at("http2_protocol_options.allow_connect");
     if extended_connect.flag_or(false)? {
-        extended_connect.note("the proxy offers no WebSockets over HTTP/2, so clients use HTTP/1.1; remove it");
+        extended_connect.note_superfluous("the proxy offers no WebSockets over HTTP/2, so clients use HTTP/1.1");
     }
     let upgrades = config.get("upgrade_configs").each(|upgrade| {
         let protocol = upgrade.get("upgrade_type");

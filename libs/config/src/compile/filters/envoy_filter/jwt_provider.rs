@@ -41,7 +41,7 @@ pub(super) fn translate(provider: &Node<'_>, clusters: &Clusters<'_>) -> Transla
     if let Some((field, reason)) = spec.list_errors().into_iter().chain(spec.header_errors()).next() {
         return provider.get(name_in_envoy(field)).refuse(reason);
     }
-    if let Some((cause, _)) = spec.key_warning() {
+    if let Some(cause) = spec.key_problem() {
         return remote.refuse(format!("{cause}; write local_jwks, or name a service"));
     }
     let payload_key = provider.get("payload_in_metadata");

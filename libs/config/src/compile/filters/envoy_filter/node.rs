@@ -20,6 +20,8 @@ pub(super) struct Reading {
     ignored: RefCell<BTreeSet<String>>,
     /// The paths of fields that lack a part of their effect, with the reasons.
     notes: RefCell<Vec<(String, String)>>,
+    /// The paths of those notes whose remedy is to remove the field.
+    pub(super) superfluous: RefCell<BTreeSet<String>>,
 }
 
 impl Reading {
@@ -178,6 +180,12 @@ impl<'a> Node<'a> {
     pub(super) fn note(&self, reason: impl Into<String>) {
         self.reading.ignored.borrow_mut().insert(self.path.clone());
         self.reading.notes.borrow_mut().push((self.path.clone(), reason.into()));
+    }
+
+    /// Notes a field that is best removed.
+    pub(super) fn note_superfluous(&self, cause: &str) {
+        self.reading.superfluous.borrow_mut().insert(self.path.clone());
+        self.note(format!("{cause}; remove it"));
     }
 
     pub(super) fn untranslatable<T>(&self, what: &str) -> Translated<T> {

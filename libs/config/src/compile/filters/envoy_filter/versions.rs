@@ -50,12 +50,16 @@ pub(super) fn select<'a>(patches: Vec<Node<'a>>, guard: Option<&Guard>) -> Trans
         return version(patch).refuse(format!("it rules out the only patch for {filter}; remove proxyVersion"));
     }
     let (selected, skipped): (Vec<_>, Vec<_>) = patches.into_iter().partition(applies);
-    let reason = match newest {
-        Some(minor) => format!("this patch is skipped, because the object has patches for Istio 1.{minor}; remove it"),
-        None => "this patch is skipped, because the expression matches no release of Istio; remove proxyVersion".into(),
-    };
-    for patch in &skipped {
-        version(patch).note(&reason);
+    for field in skipped.iter().map(version) {
+        match newest {
+            Some(minor) => {
+                field.note_superfluous(&format!(
+                    "this patch is skipped, because the object has patches for Istio 1.{minor}"
+                ));
+            }
+            None => field
+                .note("this patch is skipped, because the expression matches no release of Istio; remove proxyVersion"),
+        }
     }
     Ok(selected)
 }
