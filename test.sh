@@ -44,6 +44,8 @@ trap 'echo "The tests were interrupted." >&2; exit 130' INT
 report=target/nextest/default/junit.xml
 skipped=target/nextest/skipped.txt
 mkdir -p "$(dirname "$skipped")"
+# A test adds a line to this file if a stall of the machine keeps it from making one of its checks.
+export ISTHMUS_SKIPPED_FILE=$PWD/$skipped
 # The report of an earlier run must not be taken for this run's.
 rm -f "$report"
 

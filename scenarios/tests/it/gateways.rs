@@ -151,13 +151,13 @@ impl TrafficResult {
     /// Checks that no GET and no new stream failed.
     fn assert_no_failures(&self, scenario: &str) {
         assert_none_failed(scenario, "GETs", &self.gets);
+        let failed_streams = self.failed_streams();
         // If the machine stalls for longer than the response timeout, streams fail regardless of the gateways.
-        let is_stalled = self.stall > RESPONSE_TIMEOUT;
-        assert!(
-            is_stalled || self.failed_streams().is_empty(),
-            "{scenario}: new streams failed: {:?}",
-            self.failed_streams()
-        );
+        if self.stall > RESPONSE_TIMEOUT && !failed_streams.is_empty() {
+            timing::report_skipped_check(&format!("no new stream fails when {scenario}"), self.stall);
+        } else {
+            assert!(failed_streams.is_empty(), "{scenario}: new streams failed: {failed_streams:?}");
+        }
         timing::report("slowest request", max_latency(&self.gets), self.stall);
         timing::report("slowest new stream", self.slowest_stream(), self.stall);
     }

@@ -18,6 +18,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{task::JoinHandle, time::Instant};
 
+use crate::support::timing;
+
 /// Polling interval. Only a benchmark needs exact times.
 const POLL_INTERVAL: Duration = Duration::from_millis(if cfg!(debug_assertions) { 250 } else { 50 });
 /// After an ejection, sidecars need this long to receive it, to finish their requests, and to report them.
@@ -143,7 +145,7 @@ impl HealthHistory {
                 ejected_for < SETTLE_TIME + stall + MAX_POLL_GAP && stall > MAX_POLL_GAP,
                 "recovered after {ejected_for:?}, before anything could be measured"
             );
-            println!("not measured: ejected for only {ejected_for:?}, and the machine stalled for {stall:?}");
+            timing::report_skipped_check(&format!("{cluster} gets no request while it is ejected"), stall);
             return;
         };
         assert_eq!(last.attempts - first.attempts, 0, "requests were sent to {cluster} while it was ejected");
