@@ -62,7 +62,7 @@ impl Cluster {
         let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters: vec![cluster.clone()], tuning, host: None };
         let directory = directory.join(&name);
         let state = StateDir::new(&directory)?;
-        config_files::write(&plan, &state)?;
+        config_files::internal::write_all(&plan, &state, None)?;
         let config_dir = state.config_dir(&cluster.name);
         fs::remove_dir_all(&config_dir).and_then(|()| fs::create_dir(&config_dir))?;
         let service = |number: u32| {

@@ -42,7 +42,7 @@ impl Mesh {
         let tuning = Tuning { log: "warn".into(), ..Tuning::default() };
         let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters: vec![cluster], tuning, host: None };
         let state = StateDir::new(&directory.join("state"))?;
-        config_files::write(&plan, &state)?;
+        config_files::internal::write_all(&plan, &state, None)?;
         let mut yaml = String::new();
         for index in 0..services {
             write!(

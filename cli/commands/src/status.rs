@@ -65,7 +65,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
     let mut tables = mesh.as_ref().map(links::render).unwrap_or_default();
     tables += &mesh.as_ref().map(public_names::render).unwrap_or_default();
     tables += &(table::render(&Value::Array(rows), &COLUMNS)? + "\n");
-    headline::print_with(Some(&situation), &tables);
+    headline::print(Some(&situation), &tables);
     Ok(())
 }
 

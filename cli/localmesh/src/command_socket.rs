@@ -95,10 +95,10 @@ pub enum MeshCommand {
     },
 }
 
-/// The requests that were added after release 0.4.0, whose [`MeshCommand`] cannot grow. Their fields tell them apart.
+/// The requests that are no [`MeshCommand`]. They travel without a name, so their fields tell them apart.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum LaterCommand {
+enum UntaggedRequest {
     Change(Change),
     Resume(ResumeRequest),
     Reload(ReloadRequest),
@@ -134,15 +134,15 @@ async fn handle_connection(stream: UnixStream, mesh: &Mesh, down: &Notify) -> Re
     let result = match serde_json::from_str::<MeshCommand>(&line) {
         Ok(command) => run_command(&command, mesh, down, &mut client).await,
         Err(reason) => match serde_json::from_str(&line) {
-            Ok(LaterCommand::Change(change)) => {
+            Ok(UntaggedRequest::Change(change)) => {
                 let changes = mesh.changes.get().context("this is not the cluster of a machine")?;
                 return changes.send(host_change::Request { change, client }).await.ok().context("the cluster stops");
             }
-            Ok(LaterCommand::Resume(request)) => {
+            Ok(UntaggedRequest::Resume(request)) => {
                 lease::resume(mesh.workloads(), &request.workload, &mut client).await.map(|()| Value::Null)
             }
-            Ok(LaterCommand::Reload(request)) => mesh.programs.reload(&mesh.workloads(), request).await,
-            Ok(LaterCommand::Replace(request)) => mesh.workloads().replace(request).await.map(|()| Value::Null),
+            Ok(UntaggedRequest::Reload(request)) => mesh.programs.reload(&mesh.workloads(), request).await,
+            Ok(UntaggedRequest::Replace(request)) => mesh.workloads().replace(request).await.map(|()| Value::Null),
             Err(_) => Err(UnknownCommand { reason: reason.to_string() }.into()),
         },
     };

@@ -7,6 +7,8 @@
 #[cfg(target_os = "linux")]
 mod access;
 mod host;
+#[doc(hidden)]
+pub mod internal;
 pub mod process_config;
 pub mod prometheus;
 
@@ -32,6 +34,9 @@ use isthmus_runtime::{
 };
 use serde::Serialize;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::config_files::write;
 use crate::{
     plan::{
         ClusterPlan, Plan,
@@ -45,28 +50,6 @@ use crate::{
 const ENROLMENT_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An older enrolment is renewed on a full disk too. A younger enrolment leaves the reserve to other writes.
 const URGENT_RENEWAL_AGE: Duration = Duration::from_secs(ENROLMENT_TTL.as_secs() / 2);
-
-/// Writes all files for the processes of `plan`.
-///
-/// # Errors
-/// Fails if a file cannot be written or a key cannot be created.
-pub fn write(plan: &Plan, state: &StateDir) -> Result<()> {
-    write_with(plan, state, None)
-}
-
-/// As [`write()`], for a mesh whose ingresses may serve a public zone.
-pub(crate) fn write_with(plan: &Plan, state: &StateDir, zone: Option<&Settings>) -> Result<()> {
-    for cluster in &plan.clusters {
-        prepare_cluster(plan, cluster, state)?;
-        state.urgent_change().apply(|change| stage_cluster(change, plan, cluster, state, zone))?;
-        renew_or_keep_enrolments(plan, cluster, state)?;
-        // The examples would refer to services that do not exist.
-        if plan.clusters.iter().any(ClusterPlan::has_demo) {
-            unless_disk_is_full(write_examples(cluster, &state.config_dir(&cluster.name)))?;
-        }
-    }
-    unless_disk_is_full(Transaction::default().apply(|change| stage_monitoring(change, plan, state))).map(drop)
-}
 
 fn stage_monitoring(change: &mut Transaction, plan: &Plan, state: &StateDir) -> Result<()> {
     let rules = state.path().join(prometheus::RULES_FILE);
@@ -225,7 +208,7 @@ fn write_examples(cluster: &ClusterPlan, dir: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{internal::write_all, *};
     use crate::plan::bookinfo;
 
     #[test]
@@ -242,7 +225,7 @@ mod tests {
             cat ca-cert.pem root-cert.pem > cert-chain.pem";
         let output = std::process::Command::new("sh").args(["-ec", script]).current_dir(cacerts).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        write(&plan, &state).unwrap();
+        write_all(&plan, &state, None).unwrap();
         let has_root = |cluster: &ClusterPlan| Ca::exists_in(&state.process_dir(&cluster.name, "control").join("ca"));
         assert!(!has_root(&plan.clusters[0]));
         assert!(has_root(&plan.clusters[1]));
@@ -258,16 +241,16 @@ mod tests {
         let zone = crate::public_dns::of_demo(&plan).unwrap();
         let control = state.process_config(&plan.clusters[0].name, "control");
         let gateway = state.process_config(&plan.clusters[0].name, "gateway");
-        write_with(&plan, &state, zone.as_ref()).unwrap();
+        write_all(&plan, &state, zone.as_ref()).unwrap();
         // The open file keeps its inode from being used again.
         let first = fs::File::open(&control).unwrap();
         let is_untouched = || first.metadata().unwrap().nlink() == 1;
-        write_with(&plan, &state, zone.as_ref()).unwrap();
+        write_all(&plan, &state, zone.as_ref()).unwrap();
         assert!(is_untouched() && fs::read_to_string(&control).unwrap().contains("public_dns"));
         fs::remove_file(&gateway).unwrap();
         fs::create_dir(&gateway).unwrap();
         plan.tuning.leaf_ttl_seconds = Some(600);
-        assert!(write_with(&plan, &state, zone.as_ref()).is_err());
+        assert!(write_all(&plan, &state, zone.as_ref()).is_err());
         assert!(is_untouched() && !fs::read_to_string(&control).unwrap().contains("leaf_ttl_seconds"));
     }
 
@@ -275,7 +258,7 @@ mod tests {
     fn all_files_are_written_and_edited_ones_kept() {
         let dir = tempfile::tempdir().unwrap();
         let (plan, state) = (bookinfo::plan(2, 1).unwrap(), StateDir::new(dir.path()).unwrap());
-        write(&plan, &state).unwrap();
+        write_all(&plan, &state, None).unwrap();
         for process in plan.processes() {
             assert!(state.process_config(&process.cluster, &process.name).exists(), "{}", process.name);
             assert_eq!(state.enrolment(&process.cluster, &process.name).exists(), process.role != Role::App);
@@ -284,7 +267,7 @@ mod tests {
         assert!(!state.config_dir(&plan.clusters[0].name).join("details.yaml").exists(), "details is only in us-west");
         fs::write(west.join("details.yaml"), "edited").unwrap();
         let key = fs::read(state.federation_key(&plan.clusters[0].name)).unwrap();
-        write(&plan, &state).unwrap();
+        write_all(&plan, &state, None).unwrap();
         assert_eq!(fs::read_to_string(west.join("details.yaml")).unwrap(), "edited");
         assert_eq!(fs::read(state.federation_key(&plan.clusters[0].name)).unwrap(), key);
     }

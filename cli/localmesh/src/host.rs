@@ -41,12 +41,12 @@ impl Host {
     /// children end with the thread that has started them, and an upgrade keeps only that thread.
     ///
     /// # Errors
-    /// As [`Mesh::spawn`], and if the directory has no cluster of a machine.
+    /// As [`Mesh::start`], and if the directory has no cluster of a machine.
     pub fn start(state: &StateDir, binary: PathBuf) -> Result<Self> {
         let plan = state.host_plan()?;
         let handover = Handover::from_env()?;
         let configs = Configs::read(&plan, state);
-        let (mesh, _) = Mesh::adopt(plan, MeshFile::default(), state.clone(), binary, &handover.children)?;
+        let (mesh, _) = Mesh::start(plan, MeshFile::default(), state.clone(), binary, &handover.children)?;
         let mut reconfigured = configs.changed(state);
         reconfigured.retain(|process| handover.children.contains_key(&process.name));
         let (sender, requests) = mpsc::channel(1);

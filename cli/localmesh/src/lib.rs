@@ -25,6 +25,7 @@
 //! | [`status`] | the data that `isthmus status` shows |
 //! | [`collector`] | collects that data from the processes |
 //! | [`wan`] | the emulated network between clusters in namespaces |
+//! | `compat` | released forms that Isthmus no longer uses |
 
 #![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
 
@@ -36,6 +37,7 @@ mod channel;
 pub mod collector;
 #[cfg(target_os = "linux")]
 pub mod command_socket;
+mod compat;
 pub mod config_files;
 #[cfg(target_os = "linux")]
 mod full_disk;
@@ -61,6 +63,10 @@ pub mod status;
 pub mod stop;
 #[cfg(target_os = "linux")]
 pub mod supervisor;
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    mod compat;
+}
 #[cfg(target_os = "linux")]
 pub mod upkeep;
 pub mod wan;

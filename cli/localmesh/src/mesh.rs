@@ -1,11 +1,11 @@
 //! A running mesh. It starts all processes at once, bootstraps the first cluster, joins the others with tokens, and
 //! then waits until a request from one cluster is answered by another.
 
+mod internal;
+
 use std::{
-    collections::BTreeMap,
     net::{SocketAddr, TcpListener, UdpSocket},
-    path::PathBuf,
-    sync::{Arc, OnceLock},
+    sync::OnceLock,
     time::{Duration, Instant},
 };
 
@@ -20,13 +20,13 @@ pub use crate::plan::{control_admin_address, federation_admin_address};
 use crate::{
     attempts,
     collector::{self, StatusCollector},
-    config_files, full_disk, host_change,
-    mesh_file::{MeshFile, Programs},
+    full_disk, host_change,
+    mesh_file::Programs,
     plan::{
         ClusterPlan, Plan,
         process::{Process, Role},
     },
-    state::{StartMode, StateDir, StateLock},
+    state::{StateDir, StateLock},
     status::{ProcessState, Status},
     supervisor::Supervisor,
     wan::network::EmulatedNetwork,
@@ -75,59 +75,6 @@ struct Progress {
 }
 
 impl Mesh {
-    /// Locks the state directory, writes all files and starts all processes, without waiting for them.
-    ///
-    /// # Errors
-    /// Fails if the directory belongs to another mesh, an address is in use, a file cannot be written, or the emulated
-    /// network cannot be created.
-    pub fn spawn(plan: Plan, state: StateDir, binary: PathBuf) -> Result<(Arc<Self>, StartMode)> {
-        Self::spawn_with(plan, MeshFile::default(), state, binary)
-    }
-
-    /// As [`Self::spawn`], with the configuration of a mesh file. [`Self::bring_up`] starts the file's programs.
-    ///
-    /// # Errors
-    /// As [`Self::spawn`].
-    pub fn spawn_with(plan: Plan, file: MeshFile, state: StateDir, binary: PathBuf) -> Result<(Arc<Self>, StartMode)> {
-        Self::adopt(plan, file, state, binary, &BTreeMap::new())
-    }
-
-    /// As [`Self::spawn_with`], but the processes in `children` run already, with these ids.
-    pub(crate) fn adopt(
-        plan: Plan,
-        file: MeshFile,
-        state: StateDir,
-        binary: PathBuf,
-        children: &BTreeMap<String, u32>,
-    ) -> Result<(Arc<Self>, StartMode)> {
-        let started_at = Instant::now();
-        let lock = state.lock()?;
-        if children.is_empty() {
-            wait_for_free_addresses(&plan)?;
-        }
-        let network = EmulatedNetwork::for_plan(&plan)?;
-        let mode = state.urgent_change().apply(|change| state.stage_plan(change, &plan))?;
-        config_files::write_with(&plan, &state, file.public_dns.as_ref())?;
-        file.stage_config(&state)?.commit()?;
-        let supervisor = Supervisor::start(binary, state.clone(), vec![]);
-        plan.processes().into_iter().for_each(|process| supervisor.add_or_adopt(process, children));
-        let mesh = Self {
-            plan,
-            state,
-            supervisor,
-            network,
-            programs: Programs::new(file),
-            changes: OnceLock::new(),
-            added: WorkloadState::default(),
-            started_at,
-            progress: Mutex::default(),
-            observer: tokio::sync::Mutex::default(),
-            _lock: lock,
-        };
-        mesh.workloads().restore(children)?;
-        Ok((Arc::new(mesh), mode))
-    }
-
     /// Stops all processes, and deletes the command socket and the files of programs.
     ///
     /// # Errors

@@ -83,7 +83,7 @@ impl MeshFile {
     /// # Errors
     /// Fails with the first mistake and its line.
     pub fn load(path: &Path) -> Result<Self> {
-        Self::load_with(path, &|name| std::env::var(name).ok())
+        Self::read_and_expand(path, &|name| std::env::var(name).ok())
     }
 
     /// Returns what the demo has beside its plan: a public name, if it has ingresses.
@@ -94,7 +94,7 @@ impl MeshFile {
         Ok(Self { public_dns: public_dns::of_demo(plan).map_err(anyhow::Error::msg)?, ..Self::default() })
     }
 
-    fn load_with(path: &Path, inherited: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
+    fn read_and_expand(path: &Path, inherited: &dyn Fn(&str) -> Option<String>) -> Result<Self> {
         let document = Document::parse(&read_text(path)?);
         let absolute = std::path::absolute(path)?;
         let mut file = Self { path: absolute.clone(), directory: absolute, ..Self::default() };

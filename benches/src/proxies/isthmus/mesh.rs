@@ -71,7 +71,7 @@ impl<'a> Mesh<'a> {
         let tuning = Tuning { log: "warn".to_owned(), ..Tuning::default() };
         let plan = Plan { mesh: MESH_DOMAIN.parse()?, clusters, tuning, host: None };
         let state = StateDir::new(&directory.join("state"))?;
-        config_files::write(&plan, &state)?;
+        config_files::internal::write_all(&plan, &state, None)?;
         for cluster in &plan.clusters {
             let examples = state.config_dir(&cluster.name);
             let emptied = fs::remove_dir_all(&examples).and_then(|()| fs::create_dir_all(&examples));

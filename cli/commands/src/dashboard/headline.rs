@@ -107,7 +107,7 @@ pub fn render(situation: Option<&Situation>) -> String {
 }
 
 /// Prints the situation with the tables of `isthmus status`.
-pub fn print_with(situation: Option<&Situation>, tables: &str) {
+pub fn print(situation: Option<&Situation>, tables: &str) {
     stdout::write_text(&arrange(situation, tables, std::io::stdout().is_terminal().then(TerminalSize::current)));
 }
 

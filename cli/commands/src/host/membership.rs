@@ -53,7 +53,7 @@ pub async fn create(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: 
 async fn create_locked(state: &StateDir, plan: &Plan, token: Option<&Token>, stop: &mut ShutdownSignal) -> Result<()> {
     let (cluster, _) = plan.host_cluster()?;
     wait_for_free_addresses(plan)?;
-    config_files::write(plan, state)?;
+    config_files::internal::write_all(plan, state, None)?;
     let mut processes = plan.processes();
     processes.retain(|process| process.role != Role::Gateway);
     let supervisor = Supervisor::start(isthmus_binary()?, state.clone(), processes);

@@ -56,7 +56,7 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mesh = headline::find(&MeshTarget::Local(state.clone())).await;
     match describe(response, mesh, output)? {
         Description::Document(document) => stdout::write_line(document),
-        Description::Tables { situation, tables } => headline::print_with(situation.as_ref(), &tables),
+        Description::Tables { situation, tables } => headline::print(situation.as_ref(), &tables),
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! `isthmus up`: starts a mesh on this machine, prints its progress, shows its status until it is stopped, and stops all
 //! processes.
 
-use std::{io::IsTerminal, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io::IsTerminal, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use isthmus_args::{StateDirArg, UpArgs, UpOptions};
@@ -100,7 +100,7 @@ async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -
     let mut stop = ShutdownSignal::listen()?;
     let open_files = isthmus_runtime::open_files::raise_limit();
     stdout::write_line(format_args!("  each process may open {open_files} files"));
-    let (mesh, start_mode) = Mesh::spawn_with(plan, file, state.clone(), isthmus_binary()?)?;
+    let (mesh, start_mode) = Mesh::start(plan, file, state.clone(), isthmus_binary()?, &BTreeMap::new())?;
     if let Some(error) = mesh.network.as_ref().and_then(|network| network.firewall_error.as_ref()) {
         stdout::write_line(format_args!("warning: every user of this machine can use the sidecars: {error:#}"));
     }

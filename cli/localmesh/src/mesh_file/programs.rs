@@ -82,7 +82,7 @@ impl Programs {
         if let Some(killed) = processes.find(|process| process.state == ProcessState::Killed) {
             bail!("{} of {1} was killed; run `isthmus cluster start {1}` first", killed.name, killed.cluster);
         }
-        let file = MeshFile::load_with(&self.path, &|name| request.variables.get(name).cloned())?;
+        let file = MeshFile::read_and_expand(&self.path, &|name| request.variables.get(name).cloned())?;
         let mut applied = self.begin_change().await;
         ensure!(file.clusters == applied.file.clusters, "the clusters have changed; run `isthmus down` first");
         ensure!(file.public_dns == applied.file.public_dns, "ingress.dns has changed; run `isthmus down` first");

@@ -32,7 +32,7 @@ pub async fn reload(state: &StateDir, path: &Path) -> Result<Vec<String>> {
         used.borrow_mut().insert(name.into(), value.clone());
         Some(value)
     };
-    let file = MeshFile::load_with(path, &look_up)?;
+    let file = MeshFile::read_and_expand(path, &look_up)?;
     let mut mesh = Channel::connect(state).await?;
     mesh.send(&ReloadRequest { path: file.path, variables: used.take() }).await?;
     let steps = mesh.read_response().await?.context("the mesh stopped before it had applied the file")?;

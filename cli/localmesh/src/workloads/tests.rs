@@ -28,7 +28,7 @@ impl Fixture {
     fn in_dir(dir: tempfile::TempDir) -> Self {
         let plan = bookinfo::without_workloads(1, 233).unwrap();
         let state = StateDir::new(dir.path()).unwrap();
-        config_files::write(&plan, &state).unwrap();
+        config_files::internal::write_all(&plan, &state, None).unwrap();
         let stored = Registry::default().allocate(&plan, wiki("8000"), WorkloadKind::Stored).unwrap();
         fs::write(state.workloads_file(), state.encode_workloads(&[stored]).unwrap()).unwrap();
         let supervisor = Supervisor::start(dir.path().join("missing"), state.clone(), plan.processes());

@@ -189,7 +189,7 @@ pub async fn cluster_reinstalled(test: &TestMesh) -> Results {
     // Keys, certificates and state are lost with the old machines.
     let dir = mesh.state.cluster_dir(&mesh.cluster(NEAREST).name);
     std::fs::remove_dir_all(&dir).expect("the old state is deleted");
-    config_files::write(&mesh.plan, &mesh.state).expect("new files are written");
+    config_files::internal::write_all(&mesh.plan, &mesh.state, None).expect("new files are written");
     let started_at = measurement.now();
     mesh.start(NEAREST, &[]);
     let member = mesh.member(NEAREST);

@@ -9,6 +9,7 @@ pub mod prometheus;
 pub mod timing;
 
 use std::{
+    collections::BTreeMap,
     future::Future,
     net::SocketAddr,
     ops::Deref,
@@ -21,6 +22,7 @@ use std::{
 use isthmus_client::admin;
 use isthmus_localmesh::{
     mesh::{self, Mesh},
+    mesh_file::MeshFile,
     plan::{ClusterPlan, Plan, bookinfo},
     state::StateDir,
     wan::{
@@ -104,7 +106,8 @@ impl RunningMesh {
     pub async fn start_with_binary(plan: Plan, binary: PathBuf) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let state = StateDir::new(dir.path()).expect("a state directory");
-        let (inner, _) = Mesh::spawn(plan, state, binary).expect("the processes start");
+        let (inner, _) =
+            Mesh::start(plan, MeshFile::default(), state, binary, &BTreeMap::new()).expect("the processes start");
         let mesh = Self { inner, dir };
         if let Err(reason) = mesh.bring_up(|step| eprintln!("{step}")).await {
             mesh.print_logs();

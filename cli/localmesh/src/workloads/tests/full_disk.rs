@@ -42,7 +42,7 @@ fn fill_disk(mesh: &Fixture) {
 /// Writes the files of a start.
 fn start_on_full_disk(mesh: &Fixture) {
     fill_disk(mesh);
-    config_files::write(&mesh.plan, &mesh.state).unwrap();
+    config_files::internal::write_all(&mesh.plan, &mesh.state, None).unwrap();
     fill_disk(mesh);
     let supervisor = Supervisor::start(mesh.state.path().join("missing"), mesh.state.clone(), vec![]);
     let added = WorkloadState::default();
