@@ -1,10 +1,13 @@
 //! Runs a sidecar. Both programs, `isthmus` and `isthmus-proxy`, contain this module.
 
-use anyhow::{Result, bail};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
 use isthmus_args::ProxyArgs;
 use isthmus_mesh::interception::SIDECAR_ID;
-use isthmus_proxy::{Options, pod};
-use isthmus_runtime::process;
+use isthmus_proxy::{Settings, pod};
+use isthmus_runtime::{drain::Drain, process};
+use tokio::runtime::Builder;
 
 use crate::program::{load_config, use_cluster_domain_of_pod};
 
@@ -13,16 +16,23 @@ use crate::program::{load_config, use_cluster_domain_of_pod};
 /// # Errors
 /// Fails if the configuration is invalid, an address is in use, or the sidecar fails.
 pub fn run(args: &ProxyArgs) -> Result<()> {
-    let (config, options) = match &args.config {
-        Some(file) => load_config(file, Options::load_with_config)?,
-        None => (config_from_pod()?, Options::default()),
+    let settings = match &args.config {
+        Some(file) => load_config(file, Settings::load)?,
+        None => settings_of_pod()?,
     };
-    process::prepare("proxy", config.common.log.as_deref())?;
-    Ok(isthmus_proxy::run_with(config, options)?)
+    process::prepare("proxy", settings.log_filter())?;
+    let runtime = Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
+    let outcome = runtime.block_on(async {
+        // The proxy sets the deadline.
+        let drain = Drain::from_signals(Duration::MAX).context("cannot listen for signals")?;
+        Ok(isthmus_proxy::start(settings, drain).await?)
+    });
+    runtime.shutdown_background();
+    outcome
 }
 
-/// Returns the configuration of the sidecar in this pod.
-fn config_from_pod() -> Result<isthmus_proxy::Config> {
+/// Returns the settings of the sidecar in this pod.
+fn settings_of_pod() -> Result<Settings> {
     let user = rustix::process::geteuid().as_raw();
     let group = rustix::process::getegid().as_raw();
     if user != SIDECAR_ID && group != SIDECAR_ID {
@@ -40,5 +50,5 @@ fn config_from_pod() -> Result<isthmus_proxy::Config> {
         .into_iter()
         .filter_map(read)
         .collect();
-    Ok(pod::parse_config(&environment, &files)?)
+    Ok(Settings::of_pod(&environment, &files)?)
 }

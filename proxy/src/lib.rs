@@ -11,10 +11,13 @@
 //! pure functions of `isthmus-mesh`. Without an application, the same code is an ingress, or the cluster proxy for pods
 //! without a sidecar. For many workloads at once, it is the proxy of a node.
 //!
+//! A program loads the [`Settings`], and gives them to [`start`].
+//!
 //! A module imports only modules that stand below it in this table.
 //!
 //! | module | purpose |
 //! | --- | --- |
+//! | `compat`, `internal` | the forms of earlier releases, which nothing here uses; what only the program `isthmus` needs |
 //! | `run`, [`node`] | the processes: a sidecar or an ingress, and the proxy of all ambient pods of a node |
 //! | `listeners` | accepts clients: the explicit proxy, the addresses of services, redirected traffic |
 //! | `ingress` | serves clients from outside the mesh, if the proxy has no application |
@@ -30,16 +33,18 @@
 //! | `upstream` | connections and their pools, the state of endpoints and paths |
 //! | `telemetry`, [`metrics`] | metrics, access logs, spans and taps |
 //! | `tls`, [`jwt`] | certificates from Secrets and the servers that use them; the verification of tokens |
-//! | `config` | configuration, from a file or from the environment of an injected pod |
+//! | `config` | the [`Settings`], from a file or from the environment of an injected pod |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests are the clients and servers around a proxy"))]
 
 mod clock;
+mod compat;
 mod config;
 mod error;
 mod filters;
 mod inbound;
 mod ingress;
+mod internal;
 pub mod jwt;
 mod listeners;
 mod log_limit;
@@ -57,9 +62,17 @@ mod tls;
 mod upstream;
 mod worker;
 
-pub use config::{AccessLog, ApplicationMetrics, Config, Format, Ingress, Listener, options::Options, pod, probe};
+pub use config::{AccessLog, ApplicationMetrics, Format, Ingress, Listener, Settings, pod, probe};
 pub use error::Error;
-pub use run::{run, run_with, serve, serve_with};
+pub use run::start;
+
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::{
+    config::Config,
+    options::Options,
+    run::{run, run_with, serve, serve_with},
+};
 
 /// The parsers that the fuzz targets call.
 pub mod parsers {

@@ -4,6 +4,7 @@ mod workers;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use isthmus_mesh::ports;
 use isthmus_runtime::{
     admin::{Admin, Quit},
@@ -11,13 +12,12 @@ use isthmus_runtime::{
     enrolment, feed, metrics,
     readiness::{Condition, Readiness},
 };
-use tokio::{runtime::Builder, sync::watch};
+use tokio::sync::watch;
 
 use crate::{
     config::{
-        Config,
+        Settings,
         labels::Labels,
-        options::Options,
         pod::{LABELS_PATH, parse_pairs},
     },
     error::Error,
@@ -40,42 +40,17 @@ use crate::{
 /// Time between two looks at the certificate files of listeners.
 const FILE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs a sidecar until SIGTERM or SIGINT, or until its admin port receives a drain request.
+/// Runs a proxy on the current Tokio runtime until `drain` closes. Workers have threads of their own. The proxy closes
+/// `drain` itself once it has drained, or at the deadline in its settings.
 ///
 /// # Errors
 /// Fails if another process uses the address, if enrolment fails, or if a port cannot be bound.
-pub fn run(config: Config) -> Result<(), Error> {
-    run_with(config, Options::default())
+pub fn start(settings: Settings, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(settings, drain))
 }
 
-/// Does what [`run`] does, with options.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(config: Config, options: Options) -> Result<(), Error> {
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(Error::io("cannot start the runtime"))?;
-    let outcome = runtime.block_on(async {
-        // `serve_with` sets the deadline.
-        let drain = Drain::from_signals(Duration::MAX).map_err(Error::io("cannot listen for signals"))?;
-        serve_with(config, options, drain).await
-    });
-    runtime.shutdown_background();
-    outcome
-}
-
-/// Runs a sidecar on the current Tokio runtime until `drain` closes. Workers have threads of their own.
-///
-/// # Errors
-/// As [`run`].
-pub async fn serve(config: Config, drain: Drain) -> Result<(), Error> {
-    serve_with(config, Options::default(), drain).await
-}
-
-/// Does what [`serve`] does, with options.
-///
-/// # Errors
-/// As [`run`].
-pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
+async fn run_until_drained(config: Settings, drain: Drain) -> Result<(), Error> {
     config.check_cluster_proxy()?;
     let admin = Admin::bind(&config.common, "proxy")?;
     let registry = metrics::registry("proxy")?;
@@ -132,7 +107,6 @@ pub async fn serve_with(config: Config, options: Options, drain: Drain) -> Resul
     let shared = Shared::new(config.clone(), labels, connector, peer_labels, outputs, Arc::default(), drain.clone());
     connections.get_or_init(|| shared.in_flight.clone());
     running.get_or_init(|| Arc::clone(&shared));
-    shared.options.get_or_init(|| options);
     if let Some(faults) = faults {
         shared.faults.get_or_init(|| faults);
     }

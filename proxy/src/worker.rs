@@ -64,7 +64,7 @@ use self::{
 };
 use crate::{
     clock::now,
-    config::{Config, labels::Labels, options::Options},
+    config::{Settings, labels::Labels},
     jwt::KeyStore,
     snapshot::{HiddenTls, Replaced, Snapshot},
     telemetry::{
@@ -96,9 +96,7 @@ pub(crate) struct LoadStats {
 pub(crate) struct Shared {
     /// Tells the workloads of a process apart.
     pub(crate) id: u64,
-    pub(crate) config: Config,
-    /// A sidecar sets them before it starts any task. Other proxies have the defaults.
-    pub(crate) options: OnceLock<Options>,
+    pub(crate) config: Settings,
     /// The address of the application that its health check has chosen.
     pub(crate) application_address: ArcSwapOption<IpAddr>,
     pub(crate) labels: Labels,
@@ -166,7 +164,7 @@ impl Shared {
     }
 
     pub(crate) fn new(
-        config: Config,
+        config: Settings,
         labels: Labels,
         connector: Connector,
         workload_labels: PeerLabels,
@@ -189,7 +187,6 @@ impl Shared {
             credentials: Credentials::new(connector.network.is_of_pod()),
             istio: Coexistence::new(&config),
             config,
-            options: OnceLock::new(),
             faults: OnceLock::new(),
             application_address: ArcSwapOption::empty(),
             labels,
@@ -221,10 +218,6 @@ impl Shared {
             readiness: EndpointReadiness::default(),
             gateway_rotation: Rotation::default(),
         })
-    }
-
-    pub(crate) fn options(&self) -> &Options {
-        self.options.get_or_init(Options::default)
     }
 
     pub(crate) fn network(&self) -> &Network {

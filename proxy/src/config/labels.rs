@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-use super::Config;
+use super::Settings;
 
 type Pairs = BTreeMap<String, String>;
 
@@ -19,7 +19,7 @@ pub(crate) struct Labels {
 }
 
 impl Labels {
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Settings) -> Self {
         let initial = Arc::new(config.labels.clone());
         let of_ingress = config.ingress.is_some().then(|| Arc::clone(&initial));
         Self { current: Arc::new(ArcSwap::new(initial)), of_ingress, changes: watch::Sender::default() }

@@ -14,8 +14,11 @@ use isthmus_runtime::{
     enrolment::{EnrolmentSource, PodEnrolment},
 };
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::config::parse_config;
 use crate::config::{
-    AccessLog, ApplicationMetrics, Config, DEFAULT_WORKERS, Format, Ingress, RESOLV_CONF, metrics_path, probe,
+    AccessLog, ApplicationMetrics, DEFAULT_WORKERS, Format, Ingress, RESOLV_CONF, Settings, metrics_path, probe,
 };
 
 /// The projected service account token.
@@ -105,10 +108,10 @@ pub(crate) fn parse_pairs(text: &str) -> BTreeMap<String, String> {
 ///
 /// # Errors
 /// [`ConfigError`] lists everything that is missing or invalid.
-pub fn parse_config(
+pub(crate) fn parse_settings(
     environment: &BTreeMap<String, String>,
     files: &BTreeMap<&'static str, String>,
-) -> Result<Config, ConfigError> {
+) -> Result<Settings, ConfigError> {
     let mut inputs = Inputs { environment, files, errors: vec![] };
     let (common, address) = (common(&mut inputs), inputs.required::<IpAddr>("POD_IP"));
     let (control, enrolment) = (inputs.required::<String>("ISTHMUS_CONTROL"), enrolment(&mut inputs));
@@ -130,7 +133,7 @@ pub fn parse_config(
         (Some(common), Some(application), Some(control), Some(enrolment), Some(namespace), Some(service_account))
             if inputs.errors.is_empty() =>
         {
-            Ok(Config {
+            Ok(Settings {
                 common: Common { enrolment: Some(EnrolmentSource::Pod(enrolment)), ..common },
                 control,
                 workload,
@@ -141,8 +144,12 @@ pub fn parse_config(
                 labels,
                 workers: workers.unwrap_or(DEFAULT_WORKERS),
                 application,
+                application_host: None,
+                application_port: None,
+                application_networks: None,
                 readiness_port: None,
                 probe_path: None,
+                probe_interval: None,
                 forwards: vec![],
                 access_log: AccessLog { format: Format::Text, path: None },
                 capture: is_sidecar.then_some(mode),
@@ -201,7 +208,7 @@ fn common(inputs: &mut Inputs<'_>) -> Option<Common> {
     // Pods in two namespaces may have the same name, so the workload's name has both.
     let (pod, namespace) = (inputs.required::<String>("POD_NAME"), inputs.environment.get("POD_NAMESPACE"));
     let name = pod.zip(namespace).map(|(pod, namespace)| name::qualify_pod(&pod, namespace));
-    // A missing address is reported by [`parse_config`].
+    // A missing address is reported by [`parse_settings`].
     let address: IpAddr = inputs.environment.get("POD_IP").and_then(|text| text.parse().ok())?;
     // The address of a pod can be reached from outside, so the admin port listens on loopback.
     let admin = Some(family::LOCALHOST.into());
@@ -294,7 +301,7 @@ mod tests {
 
     #[test]
     fn a_pods_configuration_is_parsed() {
-        let config = parse_config(&environment(), &files()).unwrap();
+        let config = parse_settings(&environment(), &files()).unwrap();
         assert_eq!(
             (config.common.name.as_str(), config.common.locality.zone.as_str()),
             ("details-v1-7c9.bookinfo", "")
@@ -308,7 +315,11 @@ mod tests {
         assert_eq!(config.captured_ports, Some(CapturedPorts::AllExcept([81].into())));
         assert!(config.common.admin_address().is_loopback());
         assert_eq!((config.workload(), config.node.as_str()), ("details-v1", "n1"));
-        assert_eq!(Config { workload: None, ..config.clone() }.workload(), "details-v1-7c9", "a pod without an owner");
+        assert_eq!(
+            Settings { workload: None, ..config.clone() }.workload(),
+            "details-v1-7c9",
+            "a pod without an owner"
+        );
         let Some(EnrolmentSource::Pod(enrolment)) = config.common.enrolment else { panic!("no pod enrolment") };
         assert_eq!((enrolment.trust_domain.as_str(), enrolment.control), ("us-east.mesh.test", config.control));
     }
@@ -318,7 +329,7 @@ mod tests {
         let environment = environment().into_iter().chain([("ISTHMUS_INGRESS".into(), "true".into())]).collect();
         let mut files = files();
         files.insert(ANNOTATIONS_PATH, format!("{PROXY_CONFIG}=\"terminationDrainDuration: 20s\"\n"));
-        let ingress = parse_config(&environment, &files).unwrap().ingress.unwrap();
+        let ingress = parse_settings(&environment, &files).unwrap().ingress.unwrap();
         assert_eq!(ingress.termination_drain_duration, Some(Duration::from_secs(20)));
     }
 
@@ -331,7 +342,7 @@ mod tests {
 
     #[test]
     fn each_missing_input_is_reported_once_with_its_remedy() {
-        let ConfigError(wrong) = parse_config(&BTreeMap::new(), &BTreeMap::new()).unwrap_err();
+        let ConfigError(wrong) = parse_settings(&BTreeMap::new(), &BTreeMap::new()).unwrap_err();
         let needed = ["POD_NAME", "POD_NAMESPACE", "POD_IP", "SERVICE_ACCOUNT", "ISTHMUS_MESH", "ISTHMUS_CLUSTER"];
         for name in needed.iter().chain(&["ISTHMUS_CONTROL", "ISTHMUS_TRUST_DOMAIN", TOKEN_PATH, ROOTS_PATH]) {
             let reported: Vec<_> = wrong.iter().filter(|line| line.starts_with(&format!("{name} is "))).collect();
@@ -350,7 +361,7 @@ mod tests {
             ("ISTHMUS_WORKERS", "many", "invalid digit"),
         ] {
             let environment = environment().into_iter().chain([(name.to_owned(), value.to_owned())]).collect();
-            let ConfigError(wrong) = parse_config(&environment, &files()).unwrap_err();
+            let ConfigError(wrong) = parse_settings(&environment, &files()).unwrap_err();
             assert!(wrong.len() == 1 && wrong[0].contains(name) && wrong[0].contains(reason), "{wrong:?}");
         }
     }

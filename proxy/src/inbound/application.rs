@@ -73,7 +73,8 @@ impl Application {
         let snapshot = worker.shared.snapshot.load();
         let protocol = declared_protocol(&snapshot, &table, address, to.port());
         let policy = service.map(|(state, port)| state.service.policy.for_port(port));
-        let pool = worker.shared.inbound_pools.of(&snapshot.scope.origin, address.port(), policy, to);
+        let of_object = snapshot.inbound_pools.get(&snapshot.scope.origin);
+        let pool = worker.shared.inbound_pools.of(of_object, address.port(), policy, to);
         let is_grpc_web_service = service.is_some_and(|(state, port)| state.service.translates_grpc_web(port));
         // A listener of the Sidecar object decides for its own port.
         let translates_grpc_web =
@@ -97,10 +98,10 @@ impl Application {
     pub(super) fn at_server(mut self, worker: &Worker) -> Option<Self> {
         let shared = &worker.shared;
         let configured = self.dial.to;
-        if shared.options().application_host.is_some() {
+        if shared.config.application_host.is_some() {
             self.dial.to.set_ip(*shared.application_address.load().as_deref()?);
         }
-        if let Some(port) = shared.options().application_port
+        if let Some(port) = shared.config.application_port
             && shared.config.readiness_port == Some(configured.port())
         {
             self.dial.to.set_port(port);

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use isthmus_runtime::network::Network;
 
-use crate::{config::Config, metrics::catalog, upstream::dial::Dial};
+use crate::{config::Settings, metrics::catalog, upstream::dial::Dial};
 
 /// The field in which Prometheus tells how long it waits.
 const TIMEOUT_HEADER: &str = "x-prometheus-scrape-timeout-seconds";
@@ -37,7 +37,7 @@ pub(crate) struct Scraper {
 
 impl Scraper {
     /// Returns a scraper if the configuration names the application's metrics.
-    pub(crate) fn new(config: &Config, registry: &Registry) -> Result<Option<Self>, prometheus::Error> {
+    pub(crate) fn new(config: &Settings, registry: &Registry) -> Result<Option<Self>, prometheus::Error> {
         let Some(target) = &config.application_metrics else { return Ok(None) };
         let address = SocketAddr::new(config.application, target.port);
         if config.is_own_port(address) {

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::*;
 use crate::{
-    config::{Config, labels::Labels},
+    config::{Settings, labels::Labels},
     security,
     snapshot::tests::{common, upsert},
     telemetry::{Metrics, PeerLabels, outputs::Outputs},
@@ -32,7 +32,7 @@ use crate::{
 pub(crate) fn worker() -> Rc<Worker> {
     let config = json!({"common": common(), "control": "c:1", "namespace": "shop", "service_account": "cart",
         "application": "127.0.0.1", "access_log": {"format": "off"}});
-    let (config, directory): (Config, _) = (from_value(config).unwrap(), tempfile::tempdir().unwrap());
+    let (config, directory): (Settings, _) = (from_value(config).unwrap(), tempfile::tempdir().unwrap());
     let ca = Ca::open_or_create(&directory.path().join("ca"), &common().mesh, &common().cluster, Default::default())
         .unwrap();
     let leaf = ca.issue_local(&SpiffeId::new(ca.trust_domain().clone(), "shop", "cart").unwrap()).unwrap();

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::*;
 use crate::{
-    config::{Config, labels::Labels},
+    config::{Settings, labels::Labels},
     routing::forward::connect_by_address,
     snapshot::{
         Builder,
@@ -44,7 +44,7 @@ fn sidecar(account: &str, authorities: &[&Ca]) -> Rc<Worker> {
     let config = json!({"common": common(), "control": "c:1", "namespace": "shop", "service_account": account,
         "application": "127.0.0.1", "access_log": {"format": "off"}, "capture": "REDIRECT",
         "captured_ports": {"allExcept": [EXCLUDED]}});
-    let config: Config = from_value(config).unwrap();
+    let config: Settings = from_value(config).unwrap();
     let own = authorities[0];
     let leaf = own.issue_local(&SpiffeId::new(own.trust_domain().clone(), "shop", account).unwrap()).unwrap();
     let mut roots = own.trust_roots();

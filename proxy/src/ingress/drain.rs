@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use isthmus_runtime::{drain::Drain, readiness::Readiness};
 
-use crate::{config::Config, protocol::http_server::drain_announced, worker::Shared};
+use crate::{config::Settings, protocol::http_server::drain_announced, worker::Shared};
 
 /// The minimal time in a pod, which is Istio's default. A process on a host has none.
 const POD_DRAIN_DURATION: Duration = Duration::from_secs(5);
 
 /// Makes the proxy unready from the start of its drain. A sidecar stays ready, because its application decides that.
-pub(crate) fn fail_readiness_on_drain(config: &Config, readiness: &Readiness, drain: &Drain) {
+pub(crate) fn fail_readiness_on_drain(config: &Settings, readiness: &Readiness, drain: &Drain) {
     if config.is_sidecar() {
         return;
     }

@@ -20,7 +20,7 @@ use isthmus_runtime::{
 use tokio::sync::watch;
 
 use super::state::State;
-use crate::{config::Config, tls::servers::Port, worker::Shared};
+use crate::{config::Settings, tls::servers::Port, worker::Shared};
 
 /// The time between two looks for changes.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ pub(crate) async fn run(
 }
 
 /// An egress gateway is the same proxy, but its hosts belong to others.
-fn has_visitors(config: &Config) -> bool {
+fn has_visitors(config: &Settings) -> bool {
     config.ingress.is_some() && !config.labels.get("istio").is_some_and(|role| role.contains("egress"))
 }
 

@@ -41,7 +41,7 @@ impl ApplicationUsers {
     /// If there is no user with a configured name.
     pub(super) fn new(shared: &Shared) -> Result<Self, Error> {
         let allowed = if shared.config.capture.is_some() { None } else { shared.config.application_user_ids()? };
-        Ok(Self { allowed, networks: shared.options().application_networks.clone(), ..Self::all() })
+        Ok(Self { allowed, networks: shared.config.application_networks.clone(), ..Self::all() })
     }
 
     /// Allows everybody.

@@ -8,7 +8,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::{net::TcpListener, task::JoinHandle};
 
 use super::accept;
-use crate::{config::Config, ingress, worker::Worker};
+use crate::{config::Settings, ingress, worker::Worker};
 
 /// The most connections of clients on a worker.
 const MAX_CONNECTIONS: usize = 10_000;
@@ -48,7 +48,7 @@ fn connection_limit(workers: usize) -> usize {
     MAX_CONNECTIONS.min(open_files::limit() / 2 / workers.max(1))
 }
 
-fn bind(config: &Config, (address, port): Address) -> io::Result<Vec<TcpListener>> {
+fn bind(config: &Settings, (address, port): Address) -> io::Result<Vec<TcpListener>> {
     if ports::SIDECAR.contains(&port) {
         return Err(io::Error::other(format!("port {port} is reserved for the proxy itself")));
     }

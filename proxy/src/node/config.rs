@@ -13,7 +13,7 @@ use isthmus_mesh::{
 use isthmus_runtime::config::Common;
 use serde::Deserialize;
 
-use crate::config::{self, AccessLog, DEFAULT_WORKERS, Format, RESOLV_CONF};
+use crate::config::{AccessLog, DEFAULT_WORKERS, Format, RESOLV_CONF, Settings};
 
 /// The threads take one in this many cores of the node.
 const CORES_BY_THREAD: usize = 4;
@@ -52,8 +52,8 @@ impl Config {
     }
 
     /// Returns the workload that is the proxy itself. It has no traffic, and follows control and the gateways.
-    pub(super) fn own_workload(&self) -> config::Config {
-        config::Config {
+    pub(super) fn own_workload(&self) -> Settings {
+        Settings {
             common: self.common.clone(),
             control: self.control.clone(),
             workload: None,
@@ -63,8 +63,12 @@ impl Config {
             labels: BTreeMap::new(),
             workers: 1,
             application: self.common.address,
+            application_host: None,
+            application_port: None,
+            application_networks: None,
             readiness_port: None,
             probe_path: None,
+            probe_interval: None,
             forwards: vec![],
             access_log: AccessLog { format: Format::Off, path: None },
             capture: Some(InterceptionMode::Redirect),
@@ -89,14 +93,14 @@ impl Config {
     }
 
     /// Returns the configuration that a sidecar of the pod would have.
-    pub(super) fn workload_of(&self, pod: &NodePod, ambient: &AmbientPod, address: IpAddr) -> config::Config {
+    pub(super) fn workload_of(&self, pod: &NodePod, ambient: &AmbientPod, address: IpAddr) -> Settings {
         let common = Common {
             name: qualify_pod(&pod.name, &pod.namespace),
             address,
             state_dir: self.pods_dir().join(&pod.uid),
             ..self.common.clone()
         };
-        config::Config {
+        Settings {
             common,
             workload: Some(ambient.workload.clone()).filter(|name| !name.is_empty()),
             namespace: pod.namespace.clone(),

@@ -26,7 +26,7 @@ use super::{
     scheduler::Scheduler,
     status::{Phase, PodName, Status},
 };
-use crate::{tasks::control_client::registration, upstream::path::PathUpdates, worker::Shared};
+use crate::{config::Settings, tasks::control_client::registration, upstream::path::PathUpdates, worker::Shared};
 
 /// After this time the agent is told what a pod still waits for.
 const START_PATIENCE: Duration = Duration::from_secs(10);
@@ -206,6 +206,6 @@ impl Instance {
 /// Tells callers which ports have mutual TLS. Unlike a sidecar's, the rules of an ambient pod follow its annotations.
 fn follow_captured_ports(shared: &Shared, reporter: &Reporter, captured_ports: Option<CapturedPorts>) {
     shared.captured_ports.store(Arc::new(captured_ports.clone()));
-    let config = crate::config::Config { captured_ports, ..shared.config.clone() };
+    let config = Settings { captured_ports, ..shared.config.clone() };
     reporter.register(registration(&config, "ready"));
 }

@@ -1,6 +1,6 @@
 //! How the clients of a proxy say which service they call. That decides which addresses the proxy gives out and listens on.
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// How clients name their destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(crate) enum Addressing {
 }
 
 impl Addressing {
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Settings) -> Self {
         if config.ingress.is_some() {
             Self::Routes
         } else if config.cluster_proxy {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use isthmus_runtime::feed::Upsert;
+use isthmus_runtime::feed::{Upsert, internal::FurtherResources};
 
 use super::{CatalogBuilder, Snapshot, View};
-use crate::config::{Config, labels::Labels};
+use crate::config::{Settings, labels::Labels};
 
 /// Builds snapshots from the updates of the feed.
 pub(crate) struct Builder {
@@ -14,7 +14,7 @@ pub(crate) struct Builder {
 }
 
 impl Builder {
-    pub(crate) fn of(config: &Config, labels: &Labels) -> Self {
+    pub(crate) fn of(config: &Settings, labels: &Labels) -> Self {
         Self::with_view(View::of(config, labels))
     }
 
@@ -35,6 +35,11 @@ impl Builder {
     /// Applies an update that a later snapshot will have.
     pub(crate) fn stage(&mut self, upserts: Vec<Upsert>, removals: &[String], synced: bool) {
         self.catalog.stage(upserts, removals, synced);
+    }
+
+    /// Replaces the resources of further kinds in the next snapshot.
+    pub(crate) fn stage_further(&mut self, further: &FurtherResources) {
+        self.catalog.stage_further(further);
     }
 
     /// Drops the states of services that no request has used for long. Call it once a minute.

@@ -24,7 +24,7 @@ use super::{
     pod_addresses::Range,
     viewpoint::Viewpoint,
 };
-use crate::config::{Config, labels::Labels};
+use crate::config::{Settings, labels::Labels};
 
 /// The configuration of one workload.
 pub(crate) struct View {
@@ -64,7 +64,7 @@ impl View {
     }
 
     /// Creates the view of the workload with this configuration.
-    pub(crate) fn of(config: &Config, labels: &Labels) -> Self {
+    pub(crate) fn of(config: &Settings, labels: &Labels) -> Self {
         let mut view = Self::new(config.common.clone(), config.workers);
         view.labels = labels.clone();
         view.node.clone_from(&config.node);
@@ -146,6 +146,8 @@ impl View {
         snapshot.wholes = catalog.wholes.clone();
         snapshot.istio = catalog.istio.clone();
         snapshot.others = catalog.others.clone();
+        snapshot.further = catalog.further.clone();
+        snapshot.inbound_pools = Arc::clone(&catalog.inbound_pools);
         snapshot.synced = catalog.synced;
         snapshot.generation = catalog.generation + self.label_changes;
         if snapshot.context.addressing == Addressing::Captured {

@@ -29,7 +29,7 @@ pub(crate) use self::{
 use super::health_check::HealthCheck;
 use crate::{
     clock::now,
-    config::Config,
+    config::Settings,
     snapshot::{Builder, ServiceState},
     telemetry::{Metrics, calls::Selection},
     upstream::cluster::RequestCounts,
@@ -89,6 +89,7 @@ pub(crate) async fn follow_feed(shared: Arc<Shared>, mut updates: Updates, dump:
         let Some(update) = update else { return };
         readiness.follow(&shared, update.upserts.iter().map(|upsert| &upsert.resource));
         let refusals = follower.stage(&update.upserts, &update.removals);
+        builder.stage_further(updates.further());
         if update.complete {
             staged_until = None;
             follower.complete(builder.apply(update.upserts, &update.removals, true)).await;
@@ -129,7 +130,7 @@ pub(crate) async fn register(shared: Arc<Shared>, readiness: Readiness, reporter
     }
 }
 
-pub(crate) fn registration(config: &Config, state: &str) -> Registration {
+pub(crate) fn registration(config: &Settings, state: &str) -> Registration {
     // Without capture, the sidecar could not tell a connection to its own application from a call to its own address,
     // and would call itself in a loop.
     let captured_ports = config.captured_ports.as_ref().filter(|_| config.capture.is_some());

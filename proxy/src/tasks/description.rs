@@ -10,9 +10,9 @@ use isthmus_mesh::{
     ports,
 };
 
-use crate::config::{Config, labels::Labels};
+use crate::config::{Settings, labels::Labels};
 
-pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, labels: Labels) -> Router {
+pub(crate) fn routes(config: &Settings, listeners: Vec<FixedListener>, labels: Labels) -> Router {
     let proxy = Proxy {
         namespace: config.namespace.clone(),
         ingress_ports: config.ingress.as_ref().map(|ingress| ingress.target_ports.iter().copied().collect()),
@@ -31,11 +31,11 @@ pub(crate) fn routes(config: &Config, listeners: Vec<FixedListener>, labels: Lab
 }
 
 /// Returns the listeners that a proxy with one workload has whatever the feed says.
-pub(crate) fn fixed_listeners(config: &Config) -> Vec<FixedListener> {
+pub(crate) fn fixed_listeners(config: &Settings) -> Vec<FixedListener> {
     if config.is_sidecar() { sidecar_listeners(config) } else { vec![] }
 }
 
-fn sidecar_listeners(Config { common, capture, listeners, .. }: &Config) -> Vec<FixedListener> {
+fn sidecar_listeners(Settings { common, capture, listeners, .. }: &Settings) -> Vec<FixedListener> {
     let at = |ip: IpAddr, port, purpose: &str| FixedListener { address: (ip, port).into(), purpose: purpose.into() };
     let (own, outer) = match capture {
         Some(_) => (family::LOCALHOST, family::unspecified(common.address)),

@@ -35,13 +35,13 @@ impl HealthCheck {
     /// Returns when the first lookup of the application's name has ended.
     pub(super) async fn start(shared: Arc<Shared>, port: u16) -> Self {
         let (sender, mut addresses) = watch::channel(vec![]);
-        match shared.options().application_host.clone() {
+        match shared.config.application_host.clone() {
             // A slow nameserver must not hold up the checks.
             Some(host) => drop(tokio::spawn(follow_name(Arc::clone(&shared), host, sender))),
             None => drop(sender.send_replace(vec![shared.config.application])),
         }
         let _ = addresses.changed().await;
-        Self { port: shared.options().application_port.unwrap_or(port), shared, addresses }
+        Self { port: shared.config.application_port.unwrap_or(port), shared, addresses }
     }
 
     /// Checks once. Calls stay with their address for as long as it passes and the name has it.
@@ -66,7 +66,7 @@ impl HealthCheck {
     pub(super) fn interval(&self, has_passed: bool) -> Duration {
         // A server that fails a request may be overloaded, so it gets no more requests than a healthy one.
         let default = if has_passed || self.shared.config.probe_path.is_some() { INTERVAL } else { CLOSED_INTERVAL };
-        self.shared.options().probe_interval.unwrap_or(default)
+        self.shared.config.probe_interval.unwrap_or(default)
     }
 
     async fn first_healthy(&self, addresses: Vec<IpAddr>) -> Option<IpAddr> {
@@ -83,7 +83,7 @@ impl HealthCheck {
         let config = &self.shared.config;
         let server = SocketAddr::new(address, self.port);
         if let Some(path) = &config.probe_path {
-            return probes::answers(server, self.shared.options().application_host.as_deref(), path).await;
+            return probes::answers(server, self.shared.config.application_host.as_deref(), path).await;
         }
         match &config.application_socket {
             Some(socket) => {

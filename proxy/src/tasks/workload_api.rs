@@ -15,7 +15,7 @@ use tokio::{net::UnixListener, time::Duration};
 use tonic::{Request, Status, service::interceptor::InterceptedService, transport::Server};
 
 use self::connection::Connection;
-use crate::{config::Config, error::Error};
+use crate::{config::Settings, error::Error};
 
 /// The name of the socket in the state directory on a host. Whoever can open it can also read the key there.
 const DEFAULT_SOCKET: &str = "workload.sock";
@@ -29,7 +29,7 @@ const MAX_REQUEST: usize = 1024;
 const ACCEPT_DELAY: Duration = Duration::from_millis(100);
 
 /// Opens the socket, if this proxy has one, and serves it in a task until the drain closes.
-pub(crate) fn start(config: &Config, identity: &Identity, drain: &Drain) -> Result<(), Error> {
+pub(crate) fn start(config: &Settings, identity: &Identity, drain: &Drain) -> Result<(), Error> {
     let is_pod = matches!(config.common.enrolment, Some(EnrolmentSource::Pod(_)));
     let (path, mode) = match &config.workload_api_socket {
         Some(path) => (path.clone(), 0o666),

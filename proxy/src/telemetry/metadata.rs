@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use isthmus_mesh::name;
 use isthmus_wire::tunnel::Metadata;
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// Returns the metadata of this workload.
-pub(crate) fn workload_metadata(config: &Config) -> Metadata {
+pub(crate) fn workload_metadata(config: &Settings) -> Metadata {
     Metadata {
         cluster: config.common.cluster.to_string(),
         zone: config.common.locality.zone.clone(),

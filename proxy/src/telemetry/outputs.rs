@@ -43,7 +43,7 @@ use super::{
     tap::Taps,
 };
 use crate::{
-    config::{Config, Format, labels::Labels},
+    config::{self, Format, labels::Labels},
     error::Error,
 };
 
@@ -105,7 +105,11 @@ pub(crate) struct Outputs {
 
 impl Outputs {
     /// Starts with the log of the sidecar's own configuration.
-    pub(crate) fn new(config: &Config, labels: &Labels, registry: &Registry) -> Result<(Arc<Self>, Exports), Error> {
+    pub(crate) fn new(
+        config: &config::Settings,
+        labels: &Labels,
+        registry: &Registry,
+    ) -> Result<(Arc<Self>, Exports), Error> {
         let (exports, receiver) = mpsc::unbounded_channel();
         let name = &config.common.name;
         let workload = Workload {
@@ -263,7 +267,7 @@ impl Outputs {
 }
 
 /// Returns the path and format of the log in the sidecar's configuration, if it can be opened.
-fn own_log(config: &Config) -> Result<Option<(String, LineFormat)>, Error> {
+fn own_log(config: &config::Settings) -> Result<Option<(String, LineFormat)>, Error> {
     let format = match config.access_log.format {
         Format::Off => return Ok(None),
         Format::Text => LineFormat::sidecar_text(),

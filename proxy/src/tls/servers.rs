@@ -33,7 +33,7 @@ use tokio::sync::watch;
 use self::acceptors::{Acceptors, BrokenVerifier, ByPosition, Sources};
 pub(crate) use self::{acceptor::Acceptor, client_certificate::ClientCertificate, handshake::Handshake};
 use crate::{
-    config::{self, Config},
+    config,
     tls::credentials::{Credentials, name_in},
 };
 
@@ -159,7 +159,7 @@ impl Servers {
     }
 
     /// Puts the changes in force.
-    pub(crate) fn publish(&self, config: &Config, credentials: &Credentials, identity: &Identity) {
+    pub(crate) fn publish(&self, config: &config::Settings, credentials: &Credentials, identity: &Identity) {
         let inputs = &mut *self.inputs.lock();
         if !std::mem::take(&mut inputs.has_changed) {
             return;
@@ -177,8 +177,8 @@ impl Servers {
 }
 
 impl Inputs {
-    fn ingress_table(&mut self, config: &Config, own: &config::Ingress, sources: Sources<'_>) -> Table {
-        let Config { namespace, labels, .. } = config;
+    fn ingress_table(&mut self, config: &config::Settings, own: &config::Ingress, sources: Sources<'_>) -> Table {
+        let config::Settings { namespace, labels, .. } = config;
         for (key, gateway) in std::mem::take(&mut self.changed_gateways) {
             match gateway.filter(|gateway| gateway.selects(namespace, labels)) {
                 Some(gateway) => self.listeners.set_gateway(&gateway, |port| {

@@ -7,7 +7,7 @@ use isthmus_runtime::{network::Network, packet_socket::Connection};
 use tokio::net::TcpStream;
 
 use super::dial::Dial;
-use crate::config::Config;
+use crate::config::Settings;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
@@ -18,7 +18,7 @@ const OPEN: u32 = 1;
 
 /// Connects through the `application_socket` if there is one and the destination is the application, and otherwise
 /// through the network.
-pub(crate) async fn connect(config: &Config, network: &Network, dial: Dial) -> io::Result<TcpStream> {
+pub(crate) async fn connect(config: &Settings, network: &Network, dial: Dial) -> io::Result<TcpStream> {
     match config.application_socket.as_deref().filter(|_| dial.to.ip() == config.application) {
         // It is boxed, so that other connections reserve no room for it.
         Some(path) => Box::pin(tokio::time::timeout(TIMEOUT, request(path, dial.to.port()))).await?,

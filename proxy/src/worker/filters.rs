@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use super::script_versions::ScriptVersions;
 use crate::{
     clock::now,
-    config::{Config, labels::Labels},
+    config::{Settings, labels::Labels},
     jwt::{JwtFilter, KeyStore},
 };
 
@@ -70,7 +70,7 @@ impl Filters {
     }
 
     /// Applies an update of the feed. `is_shared` is true if the process serves other workloads too.
-    pub(crate) fn update(&self, config: &Config, is_shared: bool, upserts: &[Upsert], removals: &[String]) {
+    pub(crate) fn update(&self, config: &Settings, is_shared: bool, upserts: &[Upsert], removals: &[String]) {
         let inputs = &mut *self.inputs.lock();
         let mut is_changed = false;
         for Upsert { key, resource, .. } in upserts {

@@ -21,7 +21,7 @@ use isthmus_runtime::{feed::Upsert, istio::IstioIdentity};
 use tokio::sync::watch;
 
 use self::metadata::OwnMetadata;
-use crate::config::Config;
+use crate::config;
 
 /// The ALPN name that all of Istio's sidecars offer. Their other names begin with it and a hyphen.
 pub(crate) const ALPN: &[u8] = b"istio";
@@ -41,7 +41,7 @@ pub(crate) struct Coexistence {
 }
 
 impl Coexistence {
-    pub(crate) fn new(config: &Config) -> Self {
+    pub(crate) fn new(config: &config::Settings) -> Self {
         Self {
             token_file: config.existing_istio_token().cloned(),
             settings: watch::Sender::new(None),
@@ -52,7 +52,7 @@ impl Coexistence {
     }
 
     /// Takes note of an update of the feed.
-    pub(crate) fn update(&self, config: &Config, upserts: &[Upsert], removals: &[String]) {
+    pub(crate) fn update(&self, config: &config::Settings, upserts: &[Upsert], removals: &[String]) {
         if self.token_file.is_none() {
             return;
         }

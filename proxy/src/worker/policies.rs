@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use self::hosts::Hosts;
 pub(crate) use self::port::{PortPolicies, StagePolicies};
 use crate::{
-    config::{Config, labels::Labels},
+    config::{Settings, labels::Labels},
     jwt::KeyStore,
     snapshot::ServiceState,
 };
@@ -72,7 +72,7 @@ struct Selection {
 }
 
 impl Selection {
-    fn applied<'a>(&'a self, config: &'a Config, gateway: Option<&str>) -> Applied<'a> {
+    fn applied<'a>(&'a self, config: &'a Settings, gateway: Option<&str>) -> Applied<'a> {
         match self.of_ingress(config) {
             Some(policies) => policies.at(gateway),
             None => Applied::new(self.resources.iter().map(AsRef::as_ref), &config.namespace, &self.labels),
@@ -80,11 +80,11 @@ impl Selection {
     }
 
     /// Returns the keys of the Gateways that have policies of their own at this workload.
-    fn gateways(&self, config: &Config) -> BTreeSet<String> {
+    fn gateways(&self, config: &Settings) -> BTreeSet<String> {
         self.of_ingress(config).map(|policies| policies.gateways()).unwrap_or_default()
     }
 
-    fn of_ingress<'a>(&'a self, config: &'a Config) -> Option<IngressPolicies<'a>> {
+    fn of_ingress<'a>(&'a self, config: &'a Settings) -> Option<IngressPolicies<'a>> {
         let resources = self.resources.iter().map(AsRef::as_ref);
         config.ingress.is_some().then(|| IngressPolicies::new(resources, &config.namespace, &self.labels))
     }
@@ -124,7 +124,7 @@ impl Policies {
 
     /// Puts a complete update in force, if it changes anything for this workload. Half of one might allow what neither
     /// the old nor the new policies do.
-    pub(crate) fn publish(&self, config: &Config, keys: &KeyStore) {
+    pub(crate) fn publish(&self, config: &Settings, keys: &KeyStore) {
         let inputs = &mut *self.inputs.lock();
         if std::mem::replace(&mut inputs.is_current, true) {
             return;
@@ -135,7 +135,7 @@ impl Policies {
     }
 
     /// Selects the policies again, after the labels have changed.
-    pub(crate) fn follow_labels(&self, config: &Config, keys: &KeyStore) {
+    pub(crate) fn follow_labels(&self, config: &Settings, keys: &KeyStore) {
         let inputs = &mut *self.inputs.lock();
         if let Some(published) = &inputs.published {
             let labels = self.labels.for_enforcement();
@@ -144,7 +144,7 @@ impl Policies {
         }
     }
 
-    fn replace(&self, inputs: &mut Inputs, selection: Selection, config: &Config, keys: &KeyStore) {
+    fn replace(&self, inputs: &mut Inputs, selection: Selection, config: &Settings, keys: &KeyStore) {
         let previous = inputs.published.take();
         let selection = &*inputs.published.insert(selection);
         let known = self.prepared.load_full();
@@ -195,7 +195,7 @@ impl Policies {
         &self,
         host: &ServiceState,
         port: u16,
-        config: &Config,
+        config: &Settings,
         keys: &KeyStore,
     ) -> Option<Arc<PortPolicies>> {
         let own = self.of_port(port)?;

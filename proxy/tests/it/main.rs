@@ -11,6 +11,7 @@
 
 mod applications;
 mod callers;
+mod compat;
 #[path = "../../../mesh-ca/tests/it/support/crl.rs"]
 mod crl;
 mod failover;

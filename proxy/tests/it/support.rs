@@ -2,6 +2,7 @@
 //! that leads to the remote sidecars of the test. The sidecars load their configuration from disk, as after a restart.
 //! A fake control collects their reports.
 
+mod config;
 pub mod control;
 pub mod echo;
 pub mod gateway;
@@ -31,7 +32,7 @@ use isthmus_mesh::{
     name::{ClusterName, Locality, MeshDomain, ServiceName, SpiffeId},
     statement::{Consumers, GatewayAddresses, Port, Protocol},
 };
-use isthmus_proxy::{AccessLog, Config, Format};
+use isthmus_proxy::{AccessLog, Format};
 use isthmus_runtime::{
     config::Common,
     drain::{Drain, DrainTrigger},
@@ -43,6 +44,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use self::control::FakeControl;
+
+pub use self::config::Config;
 
 /// Limit for everything, also on a busy machine.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -165,28 +168,13 @@ impl Cluster {
             labels: BTreeMap::new(),
             workers: 1,
             application: address,
-            readiness_port: None,
-            probe_path: None,
-            forwards: vec![],
             access_log: AccessLog { format: Format::Off, path: None },
-            application_users: vec![],
-            application_socket: None,
-            call_from_pod_address: false,
-            service_listeners: None,
-            workload_api_socket: None,
             application_metrics: None,
-            stats_eviction_seconds: None,
             captured_ports: None,
-            automatic_addresses: None,
             ingress: None,
             cluster_proxy: false,
-            istio_token: None,
             listeners: vec![],
-            capture: None,
             workload: None,
-            resolv_conf: "/etc/resolv.conf".into(),
-            probes: BTreeMap::new(),
-            drain_deadline_seconds: 5,
         }
     }
 }
@@ -213,9 +201,10 @@ pub struct Sidecar {
 impl Sidecar {
     pub fn start(config: Config) -> Self {
         let (trigger, drain) = Drain::pair();
-        let (address, running, drained) = (config.common.address, config.clone(), drain.clone());
+        let address = config.common.address;
+        let running = isthmus_proxy::start(config.settings(), drain.clone());
         tokio::spawn(async move {
-            if let Err(error) = isthmus_proxy::serve(running, drained).await {
+            if let Err(error) = running.await {
                 eprintln!("a sidecar ended: {error}");
             }
         });

@@ -35,7 +35,7 @@ use tokio::{
 
 use super::authority::{Authority, TOKEN};
 use crate::{
-    config::{Config, Ingress, labels::Labels},
+    config::{Ingress, Settings, labels::Labels},
     inbound::serve_application_port,
     protocol::http_server::serve_http,
     security::review_on_changes,
@@ -74,7 +74,7 @@ impl Sidecar {
         std::fs::write(&token, TOKEN).unwrap();
         let config = json!({"common": common(), "control": "c:1", "namespace": "shop", "service_account": "db",
             "application": "127.0.0.1", "access_log": {"format": "off"}, "capture": "REDIRECT", "istio_token": token});
-        let config = Config { ingress, ..from_value(config).unwrap() };
+        let config = Settings { ingress, ..from_value(config).unwrap() };
         let ca =
             Ca::open_or_create(&directory.path().join("ca"), &common().mesh, &common().cluster, Default::default());
         let ca = ca.unwrap();

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::{
     clock::now,
-    config::Config,
+    config::Settings,
     telemetry::{calls::Selection, metadata::workload_metadata},
     worker::Shared,
 };
@@ -59,7 +59,7 @@ pub(super) fn collect(shared: &Shared, selection: Selection) -> Option<CallRepor
 }
 
 /// Returns a name that outlasts the pod. Without an owner, such as a Deployment, only the labels tell which pods are alike.
-fn lasting_name(config: &Config) -> String {
+fn lasting_name(config: &Settings) -> String {
     config.workload.clone().unwrap_or_else(|| {
         let metadata = workload_metadata(config);
         match metadata.canonical_revision.as_str() {

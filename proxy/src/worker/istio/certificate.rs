@@ -16,7 +16,7 @@ use isthmus_runtime::{
 };
 
 use super::Coexistence;
-use crate::config::Config;
+use crate::config;
 
 /// The name of the certificate in `/certificates` and in the metric of its expiry.
 const NAME: &str = "istio";
@@ -26,7 +26,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Keeps the certificate of one workload.
 pub(crate) struct Renewal<'a> {
     pub(crate) coexistence: &'a Coexistence,
-    pub(crate) config: &'a Config,
+    pub(crate) config: &'a config::Settings,
     /// True if a node proxy asks for one of its pods.
     pub(crate) impersonates: bool,
     pub(crate) certificates: Certificates,
@@ -81,7 +81,7 @@ impl Renewal<'_> {
 
     /// Returns `None` until control has sent the roots.
     fn client(&self, settings: &Settings) -> Option<CaClient> {
-        let Config { namespace, service_account, .. } = self.config;
+        let config::Settings { namespace, service_account, .. } = self.config;
         Some(CaClient {
             address: settings.installation.ca_address.clone(),
             cluster_id: settings.installation.cluster_id.clone(),

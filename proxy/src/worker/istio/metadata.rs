@@ -15,7 +15,7 @@ use isthmus_wire::{
 };
 use prost::Message;
 
-use crate::{config::Config, telemetry::metadata::of_labels};
+use crate::{config::Settings, telemetry::metadata::of_labels};
 
 /// The header with the metadata, as a protobuf Struct in base64.
 const METADATA: &str = "x-envoy-peer-metadata";
@@ -36,7 +36,7 @@ pub(crate) struct OwnMetadata {
 
 impl OwnMetadata {
     /// `cluster` is Istio's name of this cluster.
-    pub(crate) fn new(config: &Config, cluster: &str) -> Self {
+    pub(crate) fn new(config: &Settings, cluster: &str) -> Self {
         let own = of_labels(config.workload(), &config.namespace, &config.labels);
         let Metadata { workload, namespace, canonical_service, .. } = &own;
         let revision = if own.canonical_revision.is_empty() { "latest" } else { &own.canonical_revision };

@@ -6,10 +6,10 @@ use isthmus_http::{
     headers::{CLIENT_CERTIFICATE, FORWARDED_PROTO},
 };
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// Returns the head of a request as a pod of Istio's gets it.
-pub(crate) fn for_istio(config: &Config, head: &RequestHead) -> RequestHead {
+pub(crate) fn for_istio(config: &Settings, head: &RequestHead) -> RequestHead {
     let mut head = head.clone();
     // Istio's server keeps what a client with mutual TLS writes here. An ingress has set the header itself.
     if config.ingress.is_none() {

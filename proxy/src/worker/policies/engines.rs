@@ -7,7 +7,7 @@ use isthmus_mesh::{
     request::authorization::{Engine, TrustDomains},
 };
 
-use crate::config::Config;
+use crate::config::Settings;
 
 /// The indexed policies of a workload. Policies that are for the same ports form a group.
 pub(super) struct Engines {
@@ -17,7 +17,7 @@ pub(super) struct Engines {
 }
 
 impl Engines {
-    pub(super) fn new(applied: &Applied<'_>, config: &Config) -> Self {
+    pub(super) fn new(applied: &Applied<'_>, config: &Settings) -> Self {
         // A group only lends its indexes. The engine of a port decides, with the trust domains that it is given.
         let domains =
             TrustDomains { mesh: config.common.mesh.clone(), cluster: config.common.cluster.clone(), aliases: vec![] };

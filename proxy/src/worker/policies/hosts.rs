@@ -19,7 +19,7 @@ use super::{
     prepare::trust_domains,
 };
 use crate::{
-    config::Config,
+    config,
     jwt::{Authenticator, KeyStore},
     snapshot::{HostRules, ServiceState},
 };
@@ -39,7 +39,7 @@ impl Hosts {
         host: &ServiceState,
         port: u16,
         settings: &Settings,
-        config: &Config,
+        config: &config::Settings,
         keys: &KeyStore,
     ) -> Arc<PortPolicies> {
         let key = (host.service.name.clone(), port);

@@ -25,14 +25,14 @@ use super::{
     port::{PortPolicies, StagePolicies, WaypointCalls},
 };
 use crate::{
-    config::Config,
+    config,
     jwt::{Authenticator, KeyStore},
 };
 
 /// Returns the policies by port. The key `None` stands for all other ports.
 pub(super) fn all_ports(
     applied: &Applied<'_>,
-    config: &Config,
+    config: &config::Settings,
     keys: &KeyStore,
 ) -> BTreeMap<Option<u16>, Arc<PortPolicies>> {
     let index = |stage| {
@@ -48,7 +48,7 @@ pub(super) fn all_ports(
     ports.into_iter().map(|port| (port, Arc::new(builder.port(applied, port)))).collect()
 }
 
-pub(super) fn trust_domains(config: &Config, settings: &Settings) -> TrustDomains {
+pub(super) fn trust_domains(config: &config::Settings, settings: &Settings) -> TrustDomains {
     let aliases = settings.trust_domain_aliases.clone();
     TrustDomains { mesh: config.common.mesh.clone(), cluster: config.common.cluster.clone(), aliases }
 }
@@ -72,7 +72,7 @@ struct Content<'a> {
 }
 
 struct Builder<'a> {
-    config: &'a Config,
+    config: &'a config::Settings,
     keys: &'a KeyStore,
     indexed: BTreeMap<Stage, Indexed<'a>>,
     stages: BTreeMap<Content<'a>, Arc<StagePolicies>>,

@@ -3,14 +3,14 @@
 use axum::{Router, routing::get};
 use http::{StatusCode, header::CONTENT_TYPE};
 use isthmus_mesh::statement::Protocol;
-use isthmus_proxy::{ApplicationMetrics, Config};
+use isthmus_proxy::ApplicationMetrics;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
 use crate::support::{
-    Cluster, PORT, Sidecar, eventually,
+    Cluster, Config, PORT, Sidecar, eventually,
     http::{Gate, ok, send},
     metric,
     ways::{Ways, application_address},

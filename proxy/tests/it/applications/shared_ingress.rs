@@ -1,12 +1,12 @@
 //! Without Kubernetes, one ingress serves the Gateways of two teams, and applies to each call the guards of its own Gateway.
 
 use isthmus_mesh::model::ingress::{TARGET_PORTS, own_labels};
-use isthmus_proxy::{Config, Ingress};
+use isthmus_proxy::Ingress;
 use serde_json::json;
 
 use super::{ingress::tls::Authority, jwt::Signer};
 use crate::support::{
-    Sidecar,
+    Config, Sidecar,
     echo::{Client, Speaks},
     ways::Way,
     yaml::{YamlMesh, connect},

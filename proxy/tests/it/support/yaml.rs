@@ -18,11 +18,11 @@ use isthmus_mesh::{
     service_address,
     statement::GatewayAddresses,
 };
-use isthmus_proxy::{Config, Ingress};
+use isthmus_proxy::Ingress;
 use tokio::net::TcpStream;
 
 use super::{
-    Cluster, PORT, Sidecar,
+    Cluster, Config, PORT, Sidecar,
     echo::{Client, Echo, Speaks, serve_tcp},
     endpoint, eventually,
     gateway::Gateway,

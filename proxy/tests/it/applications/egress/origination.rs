@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use isthmus_proxy::{Config, Ingress};
+use isthmus_proxy::Ingress;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use rustls::{RootCertStore, ServerConfig, crypto::aws_lc_rs, server::WebPkiClientVerifier};
 use tempfile::TempDir;
@@ -11,7 +11,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{PROTOCOLS, assert_fails, entry, get, object, start, static_entry};
 use crate::support::{
-    PORT, Sidecar,
+    Config, PORT, Sidecar,
     echo::Speaks,
     eventually,
     ways::Way,

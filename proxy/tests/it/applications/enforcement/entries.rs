@@ -7,13 +7,12 @@ use isthmus_mesh::{
         cluster_proxy::{Listener, Listeners},
     },
 };
-use isthmus_proxy::Config;
 use serde_json::{from_value, json};
 
 use super::*;
 use crate::{
     applications::egress::entry,
-    support::{PORT, yaml::connect},
+    support::{Config, PORT, yaml::connect},
 };
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use isthmus_mesh::{
     name::SpiffeId,
     ports::EXPLICIT_PROXY,
 };
-use isthmus_proxy::{Config, Ingress};
+use isthmus_proxy::Ingress;
 use isthmus_runtime::{identity::Identity, tls};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
@@ -22,7 +22,7 @@ use crate::{
         http1::PATIENCE,
     },
     support::{
-        Sidecar, eventually,
+        Config, Sidecar, eventually,
         ways::Way,
         wire::Reader,
         yaml::{YamlMesh, connect},
