@@ -52,7 +52,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
             let handover_timeout = isthmus_gateway::handover::timeout_from_env();
             let deadline = handover_timeout + config.drain_deadline();
             run_with_drain_deadline(runtime, deadline, async |drain| {
-                Ok(isthmus_gateway::run::run_with_handover(config, drain, handover_timeout).await?)
+                Ok(isthmus_gateway::internal::start(config, drain, handover_timeout).await?)
             })
         }
         RoleCommand::NodeAgent(file) => {

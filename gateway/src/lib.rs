@@ -9,7 +9,7 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
+//! | `internal`, [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
 //! | [`handover`], [`drain_gate`], [`shutdown`] | its wait for a successor, and its drain |
 //! | [`workers`] | the threads that carry tunnels and their streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
@@ -30,12 +30,14 @@
 //! | [`transfers`] | bytes by caller, service and cluster |
 //! | [`findings`], [`dial_failure`] | what is wrong with a path, for people |
 //! | [`frame_reader`], [`refusal`] | frames and refusals on streams |
+//! | `compat` | the forms of earlier releases, which the gateway itself does not use |
 
 pub mod admin;
 pub mod alpn;
 pub mod balance;
 pub mod black_hole;
 pub mod comparison;
+mod compat;
 pub mod config;
 pub mod congestion;
 pub mod connection_counts;
@@ -52,6 +54,8 @@ pub mod handover;
 pub mod hash_tables;
 pub mod headroom;
 pub mod inbound;
+#[doc(hidden)]
+pub mod internal;
 mod lane;
 pub mod link_test;
 pub mod measurement;
@@ -85,7 +89,10 @@ pub mod workers;
 
 pub use config::Config;
 pub use error::Error;
+#[doc(hidden)]
+#[allow(deprecated)]
 pub use run::run;
 
 // The names of these modules in release 0.2.0.
+#[doc(hidden)]
 pub use self::{inbound as ingress, outbound as egress, workers as threads};

@@ -26,6 +26,9 @@ use tokio::{
 };
 
 use self::{first_answer::FirstAnswer, proxy_half::ProxyHalf, send::Source, watched::Watched};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::quic::reset;
 pub use crate::transport::stream::RESET_CODE;
 use crate::{proxy_watch::ProxyWatch, stream::Stream};
 
@@ -123,12 +126,4 @@ impl Drop for ResetOnDrop {
             let _ = socket2::SockRef::from(&self.tcp).set_linger(Some(Duration::ZERO));
         }
     }
-}
-
-/// Resets a connection and both halves of a bare QUIC stream. Release 0.2.0 offered this function.
-pub fn reset(tcp: TcpStream, mut send: quinn::SendStream, mut receive: quinn::RecvStream) {
-    // Either side may be closed already. Then there is nothing to reset.
-    let _ = send.reset(RESET_CODE);
-    let _ = receive.stop(RESET_CODE);
-    let _ = socket2::SockRef::from(&tcp).set_linger(Some(Duration::ZERO));
 }

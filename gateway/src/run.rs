@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
 use isthmus_mesh::{name::ClusterName, ports};
 use isthmus_runtime::{
     admin::Admin,
@@ -19,6 +18,9 @@ use isthmus_runtime::{
 };
 use tokio::{net::TcpListener, sync::mpsc, task::JoinSet};
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::run::{run, run_with_handover};
 use crate::{
     admin, comparison,
     config::Config,
@@ -220,29 +222,7 @@ async fn wait_for_tunnels(tunnels: Tunnels, clusters: Vec<ClusterName>, readines
     readiness.set_ready();
 }
 
-/// Runs a gateway until it has drained.
-///
-/// # Errors
-/// [`Error`] if another process holds its addresses, or if it gets no certificate.
-pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    run_with_handover(config, drain, Duration::ZERO)
-}
-
-/// As [`run()`], but once `drain` starts, the gateway first [waits for successors](handover) for up to
-/// `handover_timeout`. The grace period of `drain` must cover that time and the drain deadline.
-///
-/// # Errors
-/// As for [`run()`].
-pub fn run_with_handover(
-    config: Config,
-    drain: Drain,
-    handover_timeout: Duration,
-) -> BoxFuture<'static, Result<(), Error>> {
-    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
-    Box::pin(run_until_drained(config, drain, handover_timeout))
-}
-
-async fn run_until_drained(config: Config, drain: Drain, handover_timeout: Duration) -> Result<(), Error> {
+pub(crate) async fn run_until_drained(config: Config, drain: Drain, handover_timeout: Duration) -> Result<(), Error> {
     config.check()?;
     let common = &config.common;
     let admin = Admin::bind(common, "gateway")?;

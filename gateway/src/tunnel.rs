@@ -3,7 +3,6 @@
 
 pub mod datagrams;
 mod drain;
-mod earlier_paths;
 pub mod outbox;
 mod quality;
 pub mod row;
@@ -33,11 +32,10 @@ use self::{
     succession::Succession,
     traffic::{Alarm, Traffic},
 };
-pub use self::{
-    earlier_paths::{TRANSPORT, TUNNELS_PER_GATEWAY, close_code, quic},
-    row::Row,
-    stream_counts::StreamGuard,
-};
+pub use self::{row::Row, stream_counts::StreamGuard};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::tunnel::{TRANSPORT, TUNNELS_PER_GATEWAY, close_code, quic};
 use crate::{
     flow::{budget::Budget, credits::Credits},
     probes::ProbeTracker,

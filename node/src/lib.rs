@@ -30,6 +30,7 @@ pub mod ambient;
 mod announcer;
 mod bbr;
 pub mod cni;
+mod compat;
 pub mod config;
 pub mod error;
 pub mod metrics;

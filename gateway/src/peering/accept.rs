@@ -24,6 +24,9 @@ use super::{
     control_stream::ControlStream,
     session::{Established, Session},
 };
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::quic::accept_all;
 use crate::{
     congestion::Signals,
     context::{Context, RelayedTunnel},
@@ -227,11 +230,4 @@ async fn refuse(connection: &Connection, origin: &Origin, code: CloseCode, reaso
         ControlStream::new(halves).refuse(reason).await;
     }
     connection.close(code, reason);
-}
-
-/// Runs [`accept_quic`] for all endpoints of the listener in one task. Release 0.2.0 offered this function.
-pub async fn accept_all(context: Context) {
-    let endpoints = context.listener.endpoints.to_vec();
-    let accepting: Vec<_> = endpoints.into_iter().map(|endpoint| accept_quic(context.clone(), endpoint)).collect();
-    futures_util::future::join_all(accepting).await;
 }

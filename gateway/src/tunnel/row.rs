@@ -2,7 +2,9 @@
 
 use serde::Serialize;
 
-pub use super::earlier_paths::TRANSPORT;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::tunnel::TRANSPORT;
 
 /// One row of `GET /tunnels`.
 #[derive(Clone, Debug, Serialize)]

@@ -10,6 +10,7 @@
 
 mod byzantine_gateway;
 mod cluster_proxy;
+mod compat;
 mod drains;
 mod handover;
 mod lanes;

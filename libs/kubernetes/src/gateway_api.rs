@@ -26,6 +26,9 @@ use tokio::sync::watch;
 
 pub use self::manifests::Injector;
 use self::{deployer::Deployer, rollout::Rollout};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::gateway_api::{Updates, run};
 use crate::{
     kind::Kind,
     leader::LeaderStatus,
@@ -51,34 +54,8 @@ pub struct Update {
     pub is_beside_istio: bool,
 }
 
-/// All objects of the API; `None` while they are unknown or its CRDs are not installed.
-pub type Updates = Option<Arc<Vec<Update>>>;
-
 /// Updates by document name.
 pub type UpdatesByName = PersistentMap<String, Arc<Update>>;
-
-/// Does what [`run_by_name`] does, but looks at every object of each new list.
-pub async fn run(
-    client: Client,
-    injector: Injector,
-    namespaces: Option<BTreeSet<String>>,
-    mut lists: watch::Receiver<Updates>,
-    leader_status: watch::Receiver<LeaderStatus>,
-    drain: Drain,
-) {
-    let (sender, updates) = watch::channel(None);
-    let named = |update: &Update| (update.object.key.document_name(update.object.kind), Arc::new(update.clone()));
-    let forward = async {
-        lists.mark_changed();
-        while lists.changed().await.is_ok() {
-            sender.send_replace(lists.borrow_and_update().as_ref().map(|list| list.iter().map(named).collect()));
-        }
-    };
-    tokio::select! {
-        () = forward => {}
-        () = run_by_name(client, injector, namespaces, updates, leader_status, drain) => {}
-    }
-}
 
 /// Applies the latest updates until the drain, while this replica is the leader. Proxies are deployed in `namespaces`,
 /// or without them in all.

@@ -50,6 +50,7 @@
 mod access_review;
 pub mod cache;
 pub mod client;
+mod compat;
 pub mod coredns;
 mod credentials;
 pub mod enrolment_events;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use isthmus_capture::ambient::ListenerPorts;
-use isthmus_mesh::{family, ports};
+use isthmus_mesh::family;
 use isthmus_runtime::listen;
 use isthmus_wire::node::{Listener, SocketKind};
 use socket2::Socket;
@@ -29,19 +29,11 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Makes them in the namespace of the calling thread. They get the preferred ports if those are free, because the kernel
-    /// goes on redirecting known DNS flows to the previous port.
+    /// Makes them in the namespace of the calling thread. For the inbound port 0, the kernel picks a port. The other listeners
+    /// get the preferred ports if those are free, because the kernel goes on redirecting known DNS flows to the previous port.
     ///
     /// # Errors
     /// [`CaptureError::InboundPortInUse`] or [`CaptureError::Listen`].
-    pub fn bind(preferred: ListenerPorts) -> Result<Self, CaptureError> {
-        Self::bind_at(ports::INBOUND, preferred)
-    }
-
-    /// As [`Self::bind`], with this inbound port. For 0 the kernel picks it.
-    ///
-    /// # Errors
-    /// Those of [`Self::bind`].
     pub fn bind_at(inbound_port: u16, preferred: ListenerPorts) -> Result<Self, CaptureError> {
         let loopback = listen::loopbacks();
         let everywhere: Vec<_> = loopback.iter().copied().map(family::unspecified).collect();

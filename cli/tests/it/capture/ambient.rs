@@ -1,5 +1,7 @@
 //! Tests the rules, listeners and sockets of an ambient pod. The test itself stands in for the proxy.
 
+mod compat;
+
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -15,6 +17,7 @@ use isthmus_capture::{
     ambient::{self, Found, ListenerPorts, Rules},
     probes,
 };
+use isthmus_mesh::ports;
 use isthmus_node::{
     ambient::{listeners::Listeners, supply::Supply},
     namespace::CaptureError,
@@ -65,7 +68,7 @@ impl TestSetup {
         let listen = || TcpListener::bind("[::]:80").unwrap();
         let application = inside(&pod, listen);
         let server = inside(&outside, listen);
-        let listeners = inside(&pod, || Listeners::bind(ListenerPorts::default())).unwrap();
+        let listeners = inside(&pod, || Listeners::bind_at(ports::INBOUND, ListenerPorts::default())).unwrap();
         let supply = Supply::start().unwrap();
         supply.allow(1, &Arc::new(namespace(&pod)));
         Self { network, pod, outside, application, server, listeners, supply }
@@ -244,7 +247,7 @@ fn damage_is_told_from_a_change_and_the_guard_resets_what_is_not_redirected() {
     rules.settings.opens_gate = true;
     assert_eq!(setup.ensure(&rules), Found::Other);
     setup.pod.run_ok(SIDECAR, &[env!("CARGO_BIN_EXE_isthmus"), "wait", "--ambient"]);
-    let second = inside(&setup.pod, || Listeners::bind(ListenerPorts::default()));
+    let second = inside(&setup.pod, || Listeners::bind_at(ports::INBOUND, ListenerPorts::default()));
     assert!(matches!(second, Err(CaptureError::InboundPortInUse)), "{second:?}");
 }
 

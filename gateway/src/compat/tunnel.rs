@@ -1,4 +1,4 @@
-//! Items that release 0.2.0 offered in `tunnel`. The gateway itself does not use them.
+//! Items that release 0.2.0 offered in `tunnel`.
 
 /// The name of QUIC in reports and rows.
 pub const TRANSPORT: &str = "quic";
