@@ -2,7 +2,7 @@
 //! cluster of the measured release does.
 
 use anyhow::Result;
-use isthmus_dashboard::summary::{Content, Part, Summary};
+use isthmus_dashboard::summary::{Content, Part, internal::ClusterSummary};
 use isthmus_wire::federation::SignedStatement;
 
 /// All names have one length, so that they can be swapped inside encoded messages. The leader has the index 0.
@@ -34,7 +34,7 @@ pub fn statement(of_leader: &SignedStatement, peer: &str) -> SignedStatement {
 }
 
 /// Renews the parts of a peer's summary in which the leader's summaries `old` and `new` differ.
-pub fn summary(of_peer: &mut Summary, old: &Summary, new: &Summary, peer: &str) -> Result<()> {
+pub fn summary(of_peer: &mut ClusterSummary, old: &ClusterSummary, new: &ClusterSummary, peer: &str) -> Result<()> {
     part(&mut of_peer.status, &old.status, &new.status, peer)?;
     part(&mut of_peer.traffic, &old.traffic, &new.traffic, peer)?;
     part(&mut of_peer.catalog, &old.catalog, &new.catalog, peer)?;

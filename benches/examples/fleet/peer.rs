@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_ca::{Ca, Settings};
-use isthmus_dashboard::summary::Summary;
+use isthmus_dashboard::summary::internal::ClusterSummary;
 use isthmus_federation::token::Token;
 use isthmus_gateway::{
     metrics::Metrics,
@@ -54,7 +54,7 @@ pub struct Peer {
     pub phase: f64,
     /// Its new statements, for all its sessions.
     pub published: broadcast::Sender<SignedStatement>,
-    pub summary: Mutex<Summary>,
+    pub summary: Mutex<ClusterSummary>,
     address: IpAddr,
     ca: Ca,
     member_identity: Identity,

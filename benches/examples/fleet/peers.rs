@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use isthmus_client::federation;
-use isthmus_dashboard::summary::Summary;
+use isthmus_dashboard::summary::internal::ClusterSummary;
 use isthmus_federation::{batch, state::State, token::Token};
 use isthmus_gateway::workers::Threads;
 use isthmus_localmesh::plan::MESH_DOMAIN;
@@ -228,7 +228,7 @@ async fn meet_new_cluster(peer: Arc<Peer>, shared: Arc<Shared>, is_reader: bool)
 /// Renews the summaries of the peers whenever that of the leader changes.
 async fn mirror_summaries(peers: Vec<Arc<Peer>>, shared: Arc<Shared>) -> Result<()> {
     let mut reader = shared.summaries.reader();
-    let mut old = Summary::default();
+    let mut old = ClusterSummary::default();
     while let Some(signed) = reader.next(|cluster| cluster == mirror::cluster_name(0)).await {
         let began = Instant::now();
         let new = old.decode_next(&signed.content)?;

@@ -8,7 +8,6 @@ mod costs;
 mod events;
 mod failover;
 mod federation;
-mod frozen;
 mod link_finding;
 mod mesh;
 mod operations;
@@ -25,9 +24,12 @@ mod trust;
 use schemars::JsonSchema;
 
 pub use self::{
-    config::*, costs::*, events::*, failover::*, federation::*, frozen::*, link_finding::*, mesh::*, operations::*,
-    programs::*, public_dns::*, readiness::*, rollouts::*, services::*, session::*, trace::*, trust::*,
+    config::*, costs::*, events::*, failover::*, federation::*, link_finding::*, mesh::*, operations::*, programs::*,
+    public_dns::*, readiness::*, rollouts::*, services::*, session::*, trace::*, trust::*,
 };
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::overview::{Mesh, Problem, ProblemKind, Situation};
 
 /// The body of each route.
 #[derive(JsonSchema)]

@@ -2,6 +2,7 @@
 
 mod answers;
 mod baseline;
+mod internal;
 mod predecessors;
 mod rehearsals;
 
@@ -24,7 +25,7 @@ use crate::{
     },
     pages::clusters::west_to_east,
     state::{Membership, Received, State, budgets::Budgets, declines::DeclineTracker, rates::Rates},
-    summary::{Annexes, CatalogReader, Entry, InvalidSummary, RouteState, Summary},
+    summary::{ClusterSummary, Entry, InvalidSummary, RouteState},
 };
 
 /// The time after a start in which summaries may still be missing. No event of the last run ends in it.
@@ -33,7 +34,7 @@ const STARTUP_MS: u64 = 10_000;
 /// The dashboard. Call [`Dashboard::update`] every second.
 #[derive(Debug)]
 pub struct Dashboard {
-    state: State,
+    pub(crate) state: State,
     declines: DeclineTracker,
     assessment: Assessment,
     diagnosis: Diagnosis,
@@ -97,43 +98,19 @@ impl Dashboard {
     /// Fails if it is invalid. The last one stays, and ages.
     pub fn receive(&mut self, cluster: &ClusterName, bytes: &[u8], at_ms: u64) -> Result<(), InvalidSummary> {
         let Some(received) = self.state.received.get_mut(cluster) else {
-            let annexes = Annexes::default().next_in(bytes)?;
-            self.set_summary(cluster, Summary::default().decode_next(bytes)?, at_ms);
-            self.set_annexes(cluster, annexes);
+            self.insert_summary(cluster, ClusterSummary::default().decode_next(bytes)?, at_ms);
             return Ok(());
         };
         let traffic = received.summary.traffic.clone();
         let services = received.summary.catalog.entries.len();
-        let annexes = received.annexes.next_in(bytes)?;
+        let findings_digest = received.summary.rehearsal.findings_digest;
         let replaced = received.summary.advance(bytes, &mut received.reader)?;
-        received.at_ms = at_ms;
+        received.note_arrival(at_ms, findings_digest);
         self.news.traffic |= !traffic.is_same(&received.summary.traffic);
         if let Some(replaced) = replaced {
             self.follow_catalog(cluster, &replaced, services);
         }
-        self.set_annexes(cluster, annexes);
         Ok(())
-    }
-
-    /// Takes the summary of a cluster.
-    pub fn set_summary(&mut self, cluster: &ClusterName, summary: Summary, at_ms: u64) {
-        let received = self.state.received.entry(cluster.clone()).or_default();
-        let last = std::mem::replace(&mut received.summary, summary);
-        received.at_ms = at_ms;
-        self.news.traffic |= !last.traffic.is_same(&received.summary.traffic);
-        if !last.catalog.is_same(&received.summary.catalog) {
-            received.reader = CatalogReader::default();
-            self.follow_catalog(cluster, &last.catalog.entries, last.catalog.entries.len());
-        }
-    }
-
-    /// Takes the annexes of a cluster whose summary is known.
-    pub fn set_annexes(&mut self, cluster: &ClusterName, annexes: Annexes) {
-        let Some(received) = self.state.received.get_mut(cluster) else { return };
-        if received.annexes.rehearsal.findings_digest != annexes.rehearsal.findings_digest {
-            received.all_findings = None;
-        }
-        received.annexes = annexes;
     }
 
     /// Takes the machines that are off or asleep, and that no cluster depends on.

@@ -21,10 +21,11 @@
 //! | [`Dashboard`] | holds the state, and updates the diagnosis and the history every second |
 //!
 //! `words` and `by_name` have the sentences and the maps that several of these share. The code for the browser is in the
-//! crate's folder `ui`.
+//! crate's folder `ui`. `compat` has the forms that earlier releases offered, and that nothing here uses.
 
 pub mod api;
 mod by_name;
+mod compat;
 mod dashboard;
 mod diagnosis;
 mod error;

@@ -29,7 +29,7 @@ use isthmus_mesh::{
 use self::{budgets::Budgets, declines::finding::Finding, rates::Rates};
 use crate::{
     api::{Federation, Health},
-    summary::{Annexes, Catalog, CatalogReader, Entry, Incident, Inventory, Peer, Place, Rehearsal, Summary},
+    summary::{Catalog, CatalogReader, ClusterSummary, Entry, Incident, Inventory, Peer, Place, Rehearsal},
 };
 
 /// A cluster does not report once its summary is this old. One is sent at least every 5 s.
@@ -86,8 +86,7 @@ pub struct RunningOperation {
 
 #[derive(Debug, Default)]
 pub(crate) struct Received {
-    pub(crate) summary: Summary,
-    pub(crate) annexes: Annexes,
+    pub(crate) summary: ClusterSummary,
     /// The whole list of findings, if the summary has only the worst and control has fetched them all.
     pub(crate) all_findings: Option<Arc<[readiness::Finding]>>,
     pub(crate) at_ms: u64,
@@ -99,6 +98,14 @@ pub(crate) struct Received {
 }
 
 impl Received {
+    /// Notes that the summary has replaced one whose findings had this digest.
+    pub(crate) fn note_arrival(&mut self, at_ms: u64, last_digest: u64) {
+        self.at_ms = at_ms;
+        if self.summary.rehearsal.findings_digest != last_digest {
+            self.all_findings = None;
+        }
+    }
+
     /// Returns the entries with an objective or a capacity.
     pub(crate) fn bounded_entries(&self) -> impl Iterator<Item = &Entry> {
         self.bounded.iter().filter_map(|position| self.summary.catalog.entries.get(*position))
@@ -168,7 +175,6 @@ impl State {
     pub(crate) fn for_simulation(&self) -> Self {
         let copy = |received: &Received| Received {
             summary: received.summary.clone(),
-            annexes: received.annexes.clone(),
             all_findings: received.all_findings.clone(),
             at_ms: received.at_ms,
             ..Received::default()
@@ -191,7 +197,7 @@ impl State {
         self.membership.members.iter().map(|member| &member.name)
     }
 
-    pub(crate) fn last_summary(&self, cluster: &ClusterName) -> Option<&Summary> {
+    pub(crate) fn last_summary(&self, cluster: &ClusterName) -> Option<&ClusterSummary> {
         self.received.get(cluster).map(|received| &received.summary)
     }
 
@@ -214,11 +220,11 @@ impl State {
 
     /// Returns the last inventory of each cluster.
     pub(crate) fn inventories(&self) -> impl Iterator<Item = (&ClusterName, &Inventory)> {
-        self.names().filter_map(|name| Some((name, &*self.received.get(name)?.annexes.inventory)))
+        self.names().filter_map(|name| Some((name, &*self.last_summary(name)?.inventory)))
     }
 
     /// Returns the summary of a cluster that reports.
-    pub(crate) fn current(&self, cluster: &ClusterName) -> Option<&Summary> {
+    pub(crate) fn current(&self, cluster: &ClusterName) -> Option<&ClusterSummary> {
         let received = self.received.get(cluster)?;
         let is_gone = self.is_down(cluster) || self.is_offline(cluster);
         (!is_gone && self.now_ms.abs_diff(received.at_ms) < MAX_AGE_MS).then_some(&received.summary)
@@ -231,22 +237,16 @@ impl State {
         is_new && !self.received.contains_key(cluster)
     }
 
-    /// Returns the annexes of a cluster that reports.
-    pub(crate) fn annexes(&self, cluster: &ClusterName) -> Option<&Annexes> {
-        self.current(cluster)?;
-        Some(&self.received.get(cluster)?.annexes)
-    }
-
     /// Returns `None` for a cluster that does not report, or does not rehearse.
     pub(crate) fn rehearsal(&self, cluster: &ClusterName) -> Option<&Rehearsal> {
-        Some(&*self.annexes(cluster)?.rehearsal).filter(|rehearsal| rehearsal.revision.is_some())
+        Some(&*self.current(cluster)?.rehearsal).filter(|rehearsal| rehearsal.revision.is_some())
     }
 
     /// Returns the findings of all rehearsals, each with the cluster that reports it.
     pub(crate) fn findings(&self) -> impl Iterator<Item = (&ClusterName, &readiness::Finding)> {
         let received = self.reporting().filter_map(|(name, _)| self.received.get_key_value(name));
         received.flat_map(|(name, received)| {
-            let findings = received.all_findings.as_deref().unwrap_or(&received.annexes.rehearsal.findings);
+            let findings = received.all_findings.as_deref().unwrap_or(&received.summary.rehearsal.findings);
             // A cluster speaks only about its own pods and its own callers.
             let is_own = move |one: &&readiness::Finding| {
                 one.cluster == *name || one.condition.callers_in.as_ref() == Some(name)
@@ -257,14 +257,14 @@ impl State {
 
     /// Returns the number of a cluster's findings that are not known here.
     pub(crate) fn missing_findings(&self, cluster: &ClusterName) -> usize {
-        let Some(Received { annexes, all_findings, .. }) = self.received.get(cluster) else { return 0 };
-        let listed = annexes.rehearsal.findings.len();
+        let Some(Received { summary, all_findings, .. }) = self.received.get(cluster) else { return 0 };
+        let listed = summary.rehearsal.findings.len();
         listed
-            .saturating_add(annexes.rehearsal.omitted)
+            .saturating_add(summary.rehearsal.omitted)
             .saturating_sub(all_findings.as_ref().map_or(listed, |all| all.len()))
     }
 
-    pub(crate) fn reporting(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
+    pub(crate) fn reporting(&self) -> impl Iterator<Item = (&ClusterName, &ClusterSummary)> {
         self.names().filter_map(|name| Some((name, self.current(name)?)))
     }
 
@@ -301,7 +301,7 @@ impl State {
     }
 
     /// Returns the last summaries, also those of clusters that have stopped reporting.
-    pub(crate) fn last_summaries(&self) -> impl Iterator<Item = (&ClusterName, &Summary)> {
+    pub(crate) fn last_summaries(&self) -> impl Iterator<Item = (&ClusterName, &ClusterSummary)> {
         self.names().filter_map(|name| Some((name, self.last_summary(name)?)))
     }
 

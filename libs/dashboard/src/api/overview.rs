@@ -102,6 +102,7 @@ pub enum ProblemKind {
     AddressChanged,
     /// The disk of a control plane or a federation member is full.
     DiskFull,
+    // Clusters report the kinds from here to `WrongClock` themselves. A new one about a cluster goes between the two.
     /// The other clusters have gone on without a cluster.
     TakenOver,
     /// A federation member has lost its state, although its cluster belongs to a mesh.
@@ -154,6 +155,7 @@ pub enum ProblemKind {
     Diverged,
     /// The federation cannot commit changes.
     NoQuorum,
+    // Clusters report the kinds from here to `StandbyOpen` themselves. A new one about a service goes between the two.
     /// No cluster serves a single-active service: its switchover is unfinished, or its active cluster is lost.
     NoActiveCluster,
     /// A single-active service may have two primaries: several clusters have ready endpoints, or were active at once.
@@ -234,6 +236,13 @@ impl ProblemKind {
     #[must_use]
     pub fn is_forecast(self) -> bool {
         matches!(self, Self::StandbyFails | Self::StandbyUnprotected)
+    }
+
+    /// Returns true if the diagnosis takes a cluster's word for it. The diagnosis finds the other kinds itself.
+    pub(crate) fn is_reported(self) -> bool {
+        (Self::TakenOver..=Self::WrongClock).contains(&self)
+            || (Self::NoActiveCluster..=Self::StandbyOpen).contains(&self)
+            || self == Self::Diverged
     }
 
     /// Returns true if it is about a link that still carries requests.

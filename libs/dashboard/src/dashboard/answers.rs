@@ -6,8 +6,7 @@ use super::Dashboard;
 use crate::{
     api::{
         ConfigObject, CostQuery, Costs, Event, Failover, Federation, Forecast, Graph, Objective, Prices, Program,
-        ReadinessReport, Rollout, Scenario, Service, ServiceDetail, ServicePage, Simulation, SimulationPage, Totals,
-        Trust,
+        ReadinessReport, Rollout, Scenario, Service, ServiceDetail, ServicePage, SimulationPage, Totals, Trust,
         overview::{Mesh, Problem},
     },
     error::Error,
@@ -21,11 +20,6 @@ use crate::{
 };
 
 impl Dashboard {
-    /// Returns [`Dashboard::overview`] in the types of 0.4.0.
-    pub fn mesh(&self, series: Option<&Series>) -> crate::api::Mesh {
-        self.overview(series).into()
-    }
-
     /// Returns the state of the mesh, with this series or else with the last hour.
     pub fn overview(&self, series: Option<&Series>) -> Mesh {
         let Self { state, assessment, journal, totals, .. } = self;
@@ -66,27 +60,20 @@ impl Dashboard {
         found.ok_or_else(|| Error::NotFound(format!("no cluster has a service {}", clip(name, 127))))
     }
 
-    /// Returns a service with its series, routes and calls.
-    ///
-    /// # Errors
-    /// As [`Dashboard::service`].
-    pub fn service_detail(&self, name: &str, series: &Series) -> Result<ServiceDetail, Error> {
-        let service = self.service(name)?.clone();
-        Ok(ServiceDetail {
-            series: series.by_cluster(service.clusters.keys()),
-            routes: services::routes(&self.state, name),
-            calls: graph::edges(&self.state, Some(name)),
-            service,
-        })
-    }
-
-    /// Returns [`Dashboard::service_detail`] with the addresses and the programs of the service.
+    /// Returns a service with its series, routes, calls, addresses and programs.
     ///
     /// # Errors
     /// As [`Dashboard::service`].
     pub fn service_page(&self, name: &str, series: &Series) -> Result<ServicePage, Error> {
+        let service = self.service(name)?.clone();
+        let detail = ServiceDetail {
+            series: series.by_cluster(service.clusters.keys()),
+            routes: services::routes(&self.state, name),
+            calls: graph::edges(&self.state, Some(name)),
+            service,
+        };
         Ok(ServicePage {
-            detail: self.service_detail(name, series)?,
+            detail,
             addresses: programs::addresses(&self.state, name),
             programs: programs::programs(&self.state, Some(name)),
         })
@@ -124,18 +111,10 @@ impl Dashboard {
         self.journal.since(since_ms)
     }
 
-    /// Predicts where requests would go.
+    /// Predicts where requests would go, and what they would meet there.
     ///
     /// # Errors
     /// Fails if the scenario contradicts itself, or names a cluster or a service that the mesh does not have.
-    pub fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
-        self.simulation_page(scenario).map(|page| page.simulation)
-    }
-
-    /// Returns [`Dashboard::simulate`] with what the requests would meet.
-    ///
-    /// # Errors
-    /// As [`Dashboard::simulate`].
     pub fn simulation_page(&self, scenario: Scenario) -> Result<SimulationPage, Error> {
         simulation::page(&self.state, scenario, self.services())
     }
@@ -143,7 +122,7 @@ impl Dashboard {
     /// Returns the same simulation with every route.
     ///
     /// # Errors
-    /// As [`Dashboard::simulate`].
+    /// As [`Dashboard::simulation_page`].
     pub fn forecast(&self, scenario: &Scenario) -> Result<Forecast, Error> {
         simulation::forecast(&self.state, scenario)
     }
@@ -151,7 +130,7 @@ impl Dashboard {
     /// Returns only what the requests would meet.
     ///
     /// # Errors
-    /// As [`Dashboard::simulate`].
+    /// As [`Dashboard::simulation_page`].
     pub fn readiness_of(&self, scenario: &Scenario) -> Result<ReadinessReport, Error> {
         simulation::report(&self.state, scenario)
     }

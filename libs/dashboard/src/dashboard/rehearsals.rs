@@ -1,11 +1,9 @@
-//! What control needs of the summaries to rehearse failovers, and to decide about its ingress.
+//! What control needs of the summaries to rehearse failovers.
 
-use std::collections::BTreeMap;
-
-use isthmus_mesh::{name::ClusterName, public_dns, public_host::PublicHosts, readiness::Finding};
+use isthmus_mesh::{name::ClusterName, readiness::Finding};
 
 use super::Dashboard;
-use crate::summary::{Part, Rehearsal};
+use crate::summary::Rehearsal;
 
 impl Dashboard {
     /// Returns `None` for a cluster that does not report, or does not rehearse.
@@ -24,17 +22,5 @@ impl Dashboard {
         if let Some(received) = self.state.received.get_mut(cluster) {
             received.all_findings = Some(findings.into());
         }
-    }
-
-    /// Returns the hosts in the last summary of each cluster.
-    pub fn public_hosts(&self) -> BTreeMap<ClusterName, Part<PublicHosts>> {
-        let received = self.state.received.iter();
-        received.map(|(name, received)| (name.clone(), received.annexes.public_hosts.clone())).collect()
-    }
-
-    /// Returns the report on a public zone in the last summary of each cluster.
-    pub fn zone_reports(&self) -> BTreeMap<ClusterName, Part<public_dns::Report>> {
-        let received = self.state.received.iter();
-        received.map(|(name, received)| (name.clone(), received.annexes.public_dns.clone())).collect()
     }
 }

@@ -5,7 +5,7 @@ use super::symptom::Symptom;
 use crate::{
     api::{RootRole, TrustDomain, overview::ProblemKind},
     state::State,
-    summary::AuthorityFaults,
+    summary::ClusterStatus,
 };
 
 /// An authority is mentioned this long before it expires, at the earliest.
@@ -22,7 +22,7 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
         let Some(received) = state.received.get(name) else { continue };
         let domain = &received.summary.trust.domain;
         symptoms.extend(authority(name.as_str(), domain, state.now_ms));
-        symptoms.extend(state.annexes(name).and_then(|annexes| refused(name.as_str(), &annexes.authority_faults)));
+        symptoms.extend(state.current(name).and_then(|summary| refused(name.as_str(), &summary.status)));
         if state.current(name).is_none() {
             let silent_ms = state.now_ms.saturating_sub(received.at_ms);
             symptoms.extend(not_renewed(name.as_str(), domain.leaves.lifetime_ms, silent_ms));
@@ -59,11 +59,12 @@ fn authority(cluster: &str, domain: &TrustDomain, now_ms: u64) -> Option<Symptom
     })
 }
 
-fn refused(cluster: &str, faults: &AuthorityFaults) -> Option<Symptom> {
-    if faults.reasons.is_empty() {
+fn refused(cluster: &str, status: &ClusterStatus) -> Option<Symptom> {
+    let reasons: Vec<_> = status.authority_faults().collect();
+    if reasons.is_empty() {
         return None;
     }
-    let text = format!("in {cluster}, {}", faults.reasons.join("; also, "));
+    let text = format!("in {cluster}, {}", reasons.join("; also, "));
     let remedy = "correct cacerts; until then the last valid authority signs, and what was revoked stays revoked";
     Some(Symptom::new(ProblemKind::AuthorityRefused, text).cluster(cluster).remedy(remedy).after_ms(0))
 }

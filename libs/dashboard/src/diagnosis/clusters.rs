@@ -4,7 +4,7 @@ use super::{assessment::Assessment, symptom::Symptom};
 use crate::{
     api::{Health, overview::ProblemKind},
     state::{Member, State},
-    summary::{Peer, Status},
+    summary::{ClusterStatus, Peer},
     words::list,
 };
 
@@ -76,7 +76,7 @@ fn degraded(cluster: &str, text: String) -> Symptom {
 }
 
 /// Other clusters learn a new address from the federation. That fails only if the cluster has lost all of them.
-fn changed_address(state: &State, member: &Member, status: &Status) -> Option<Symptom> {
+fn changed_address(state: &State, member: &Member, status: &ClusterStatus) -> Option<Symptom> {
     // The machines that dial the former address look offline.
     let is_lost = |(name, peer): (_, &Peer)| peer.has_no_path() || state.is_offline(name);
     let is_alone = !status.peers.is_empty() && status.peers.iter().all(is_lost);
@@ -90,7 +90,7 @@ fn changed_address(state: &State, member: &Member, status: &Status) -> Option<Sy
     Some(Symptom::new(ProblemKind::AddressChanged, text).cluster(name).remedy(remedy).after_ms(0))
 }
 
-fn missing_gateway(member: &Member, status: &Status) -> Option<Symptom> {
+fn missing_gateway(member: &Member, status: &ClusterStatus) -> Option<Symptom> {
     // A witness has no gateways, and a cluster without peers needs none yet.
     let is_missing = status.gateways.is_empty() && !member.gateways.is_empty() && !status.peers.is_empty();
     is_missing.then(|| {

@@ -8,7 +8,7 @@ use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
     state::State,
-    summary::{GuardEffect, Incident, IncidentKind, OTHER},
+    summary::{FlowCounts, GuardEffect, Incident, IncidentKind, OTHER},
     words::percent,
 };
 
@@ -40,7 +40,7 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
 fn admitting(state: &State) -> HashSet<[&str; 3]> {
     let mut all = HashSet::new();
     for (from, summary) in state.reporting() {
-        for (key, counts, rejections) in summary.traffic.flows_with_rejections() {
+        for FlowCounts { key, counts, rejections } in summary.traffic.each_flow() {
             if rejections.denied < counts.total().div_ceil(2) {
                 all.insert([from.as_str(), key.service, key.cluster]);
             }

@@ -9,7 +9,7 @@ use crate::{api::overview::ProblemKind, ingress::remedy, state::State, words::li
 const MAX_DESCRIBED: usize = 3;
 
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
-    let reporting = state.names().filter_map(|cluster| Some((cluster, &state.annexes(cluster)?.public_hosts)));
+    let reporting = state.names().filter_map(|cluster| Some((cluster, &state.current(cluster)?.public_hosts)));
     reporting.flat_map(|(cluster, all)| of_cluster(cluster.as_str(), &all.hosts, state.now_ms)).collect()
 }
 

@@ -4,7 +4,7 @@ use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
     state::State,
-    summary::{ReportedProblem, Status},
+    summary::{ClusterProblem, ClusterStatus},
 };
 
 /// How a refused handshake describes a certificate from a clock that is far ahead.
@@ -16,7 +16,9 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     reporting.sort_by_key(|(name, _)| **name != state.local);
     let mut symptoms = vec![];
     for (name, summary) in reporting {
-        symptoms.extend(summary.status.problems.iter().map(|problem| of_problem(state, name.as_str(), problem)));
+        // The module `certificates` makes one symptom of all faults of an authority.
+        let problems = summary.status.problems.iter().filter(|problem| !problem.is_authority_fault());
+        symptoms.extend(problems.map(|problem| of_problem(state, name.as_str(), problem)));
         symptoms.extend(refused_certificates(name.as_str(), &summary.status));
     }
     // That two clocks differ says nothing new once some cluster knows which of them is wrong.
@@ -27,26 +29,10 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     symptoms
 }
 
-fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Symptom {
-    use ProblemKind::{
-        Copied, Degraded, Diverged, JoinFailing, LostMesh, NoActiveCluster, StandbyOpen, TakenOver, TwoPrimaries,
-        WrongClock,
-    };
+fn of_problem(state: &State, reporter: &str, problem: &ClusterProblem) -> Symptom {
     // A cluster cannot claim a kind that hides the headline of an outage, and a later release may have more kinds.
-    let kind = ProblemKind::from(problem.kind);
-    let is_known = matches!(
-        kind,
-        TakenOver
-            | LostMesh
-            | JoinFailing
-            | Copied
-            | Diverged
-            | WrongClock
-            | NoActiveCluster
-            | TwoPrimaries
-            | StandbyOpen
-    );
-    let symptom = Symptom::new(if is_known { kind } else { Degraded }, problem.text.clone());
+    let kind = if problem.kind.is_reported() { problem.kind } else { ProblemKind::Degraded };
+    let symptom = Symptom::new(kind, problem.text.clone());
     let symptom = symptom.remedy(&problem.remedy).seen_from(reporter);
     let symptom = match &problem.service {
         // Every switchover shows such symptoms for a moment.
@@ -55,13 +41,13 @@ fn of_problem(state: &State, reporter: &str, problem: &ReportedProblem) -> Sympt
     };
     match state.names().find(|name| Some(name.as_str()) == problem.cluster.as_deref()) {
         Some(name) => symptom.cluster(name.as_str()),
-        None if kind == WrongClock => symptom,
+        None if kind == ProblemKind::WrongClock => symptom,
         None => symptom.cluster(reporter),
     }
 }
 
 /// No summary arrives from a cluster whose clock is too far off for a handshake, but the error shows the clock.
-fn refused_certificates(observer: &str, status: &Status) -> Option<Symptom> {
+fn refused_certificates(observer: &str, status: &ClusterStatus) -> Option<Symptom> {
     let mut refused = status.peers.iter().filter(|(_, peer)| peer.has_no_path() && peer.why.contains(NOT_VALID_YET));
     let (name, _) = refused.next()?;
     let wrong = if status.peers.values().any(|peer| !peer.has_no_path()) {

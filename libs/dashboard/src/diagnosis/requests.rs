@@ -9,7 +9,7 @@ use super::{assessment::has_errors, fault::Fault, links::may_harm_requests};
 use crate::{
     api::overview::ProblemKind,
     state::{State, rates::Rate},
-    summary::{Counts, OTHER},
+    summary::{Counts, FlowCounts, OTHER},
     words::percent,
 };
 
@@ -49,7 +49,7 @@ impl<'a> Requests<'a> {
         let mut failed = 0.0;
         let mut denied = 0.0;
         for (from, summary) in state.reporting() {
-            for (key, counts, rejections) in summary.traffic.flows_with_rejections() {
+            for FlowCounts { key, counts, rejections } in summary.traffic.each_flow() {
                 denied += rejections.denied as f64;
                 all += counts.total() as f64;
                 failed += counts.failed.saturating_add(counts.refused) as f64;
@@ -80,7 +80,9 @@ impl<'a> Requests<'a> {
                 *to == from || summary.status.peers.get(*to).is_some_and(|peer| !may_harm_requests(state, peer))
             };
             let sound: BTreeMap<_, _> = state.names().filter(is_sound).map(|to| (to.as_str(), to)).collect();
-            for (key, counts) in summary.traffic.flows().filter(|(key, _)| services.contains(key.service)) {
+            for FlowCounts { key, counts, .. } in
+                summary.traffic.each_flow().filter(|flow| services.contains(flow.key.service))
+            {
                 let Some(to) = sound.get(key.cluster) else { continue };
                 let by_client = self.services.entry(key.service).or_default().entry(to).or_default();
                 by_client.entry(from).or_default().add(&Rate::new(counts, summary.traffic.per_second()));

@@ -7,7 +7,7 @@ use super::symptom::Symptom;
 use crate::{
     api::{Health, LinkState, overview::ProblemKind},
     state::{Route, State},
-    summary::Summary,
+    summary::ClusterSummary,
 };
 
 /// Gateways find transit within this time after it is offered.
@@ -33,7 +33,7 @@ pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
 }
 
 /// Returns true if the heartbeats of a cluster arrive through the federation, and no tunnel leads to it.
-fn is_only_heard(observer: &Summary, cluster: &ClusterName) -> bool {
+fn is_only_heard(observer: &ClusterSummary, cluster: &ClusterName) -> bool {
     let peer = observer.status.peers.get(cluster);
     peer.is_some_and(|peer| peer.health != Health::Down && peer.link.state != LinkState::Up)
 }

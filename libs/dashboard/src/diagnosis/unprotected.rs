@@ -13,7 +13,7 @@ use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
     state::{Route, State},
-    summary::Cause,
+    summary::{Cause, FlowCounts},
     words::clip,
 };
 
@@ -61,8 +61,8 @@ fn suspects(state: &State) -> BTreeMap<String, Suspect<'_>> {
             suspect.routes.push(route);
         }
     }
-    let flows = state.reporting().flat_map(|(_, summary)| summary.traffic.flows());
-    for (key, _) in flows.filter(|(_, counts)| counts.spilled > 0) {
+    let flows = state.reporting().flat_map(|(_, summary)| summary.traffic.each_flow());
+    for FlowCounts { key, .. } in flows.filter(|flow| flow.counts.spilled > 0) {
         if let Some(suspect) = suspects.get_mut(key.service) {
             suspect.spilled_to.insert(key.cluster);
         }

@@ -9,7 +9,7 @@ use crate::{
         State,
         rates::{Rate, round},
     },
-    summary::OTHER,
+    summary::{FlowCounts, OTHER},
 };
 
 /// The number of clients that are named for a service.
@@ -19,7 +19,7 @@ const MAX_DEPENDENTS: usize = 50;
 pub(crate) fn edges(state: &State, service: Option<&str>) -> Vec<Edge> {
     let mut edges = BTreeMap::<[&str; 2], (Rate, Edge)>::new();
     for (from, summary) in state.reporting() {
-        for (key, counts) in summary.traffic.flows().filter(|(key, _)| key.service != OTHER) {
+        for FlowCounts { key, counts, .. } in summary.traffic.each_flow().filter(|flow| flow.key.service != OTHER) {
             let ends = [key.caller, key.service];
             if service.is_some_and(|service| !ends.contains(&service)) {
                 continue;
@@ -46,7 +46,7 @@ pub(crate) fn edges(state: &State, service: Option<&str>) -> Vec<Edge> {
 /// Returns the direct and indirect clients of each of these services, nearest first.
 pub(crate) fn dependents(state: &State, services: BTreeSet<&str>) -> BTreeMap<String, Vec<String>> {
     let mut callers = BTreeMap::<&str, BTreeSet<&str>>::new();
-    for (key, _) in state.reporting().flat_map(|(_, summary)| summary.traffic.flows()) {
+    for FlowCounts { key, .. } in state.reporting().flat_map(|(_, summary)| summary.traffic.each_flow()) {
         callers.entry(key.service).or_default().insert(key.caller);
     }
     let search = |service: &str| {

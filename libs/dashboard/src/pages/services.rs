@@ -11,7 +11,7 @@ use crate::{
         self, State,
         rates::{Load, Rate, round},
     },
-    summary::{self, Cause, Entry, Summary},
+    summary::{self, Cause, ClusterSummary, Entry, FlowCounts},
 };
 
 /// Returns all services: those in trouble first, then by requests.
@@ -95,10 +95,14 @@ pub(crate) fn routes(state: &State, service: &str) -> Vec<Route> {
     routes.collect()
 }
 
-fn route(from: &ClusterName, Summary { catalog, traffic, status, .. }: &Summary, service: &str) -> Option<Route> {
+fn route(
+    from: &ClusterName,
+    ClusterSummary { catalog, traffic, status, .. }: &ClusterSummary,
+    service: &str,
+) -> Option<Route> {
     let entry = catalog.entries.iter().find(|entry| entry.service == service)?;
     let mut rates = BTreeMap::<&str, Rate>::new();
-    for (key, counts) in traffic.flows().filter(|(key, _)| key.service == service) {
+    for FlowCounts { key, counts, .. } in traffic.each_flow().filter(|flow| flow.key.service == service) {
         rates.entry(key.cluster).or_default().add(&Rate::new(counts, traffic.per_second()));
     }
     let route = state::Route { from, catalog, entry };

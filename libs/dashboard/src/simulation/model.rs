@@ -11,7 +11,7 @@ use isthmus_mesh::{
 use crate::{
     ingress::HostIndex,
     state::{Route, State},
-    summary::{Cause, Entry, OTHER, Place, Traffic},
+    summary::{Cause, Entry, FlowCounts, OTHER, Place, Traffic},
 };
 
 /// After this time the proxies have reconnected, and a whole window of their requests was counted.
@@ -76,7 +76,7 @@ impl<'a> Model<'a> {
 
     /// Models only some services. They must include their callers.
     pub(crate) fn of_services(state: &'a State, includes: impl Fn(&str) -> bool) -> Self {
-        let hosts = |name| Some((name, HostIndex::new(&state.annexes(name)?.public_hosts)));
+        let hosts = |name| Some((name, HostIndex::new(&state.current(name)?.public_hosts)));
         let mut model = Self {
             state,
             members: state.names().map(|name| (name.as_str(), name)).collect(),
@@ -112,7 +112,7 @@ impl<'a> Model<'a> {
     }
 
     fn add_traffic(&mut self, from: &'a ClusterName, traffic: &'a Traffic) {
-        for (key, counts) in traffic.flows().filter(|(_, counts)| counts.total() > 0) {
+        for FlowCounts { key, counts, .. } in traffic.each_flow().filter(|flow| flow.counts.total() > 0) {
             if key.caller == OTHER {
                 self.with_unnamed_flows.insert(from);
             }

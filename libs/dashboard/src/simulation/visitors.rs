@@ -166,14 +166,14 @@ fn departures<'a>(model: &Model<'a>, cluster: &'a ClusterName) -> Vec<Departure<
 }
 
 fn served_hosts<'a>(model: &Model<'a>, cluster: &ClusterName) -> impl Iterator<Item = &'a PublicHost> {
-    let hosts = model.state.annexes(cluster).into_iter().flat_map(|annexes| &annexes.public_hosts.hosts);
+    let hosts = model.state.current(cluster).into_iter().flat_map(|summary| &summary.public_hosts.hosts);
     hosts.filter(|host| host.obstacle.is_none())
 }
 
 fn unknown_hosts(model: &Model<'_>, cluster: &ClusterName) -> Option<ReadinessFinding> {
     // A cluster without a rehearsal is unchecked as a whole.
     model.state.rehearsal(cluster)?;
-    (!model.state.annexes(cluster)?.public_hosts.is_complete).then(|| ReadinessFinding {
+    (!model.state.current(cluster)?.public_hosts.is_complete).then(|| ReadinessFinding {
         state: ReadinessState::Unchecked,
         kind: kind_name(Kind::Ingress),
         cluster: Some(cluster.to_string()),

@@ -16,7 +16,7 @@ use self::{
     finding::Finding,
 };
 use super::State;
-use crate::summary::OTHER;
+use crate::summary::{FlowCounts, OTHER};
 
 /// The number of pairs of a service and a cluster that are followed.
 const MAX_EPISODES: usize = 2000;
@@ -58,6 +58,6 @@ impl DeclineTracker {
 fn flows(state: &State) -> impl Iterator<Item = Flow<'_>> {
     state.reporting().flat_map(|(from, summary)| {
         let per_second = summary.traffic.per_second();
-        summary.traffic.flows().map(move |(key, counts)| Flow { from, key, counts, per_second })
+        summary.traffic.each_flow().map(move |FlowCounts { key, counts, .. }| Flow { from, key, counts, per_second })
     })
 }

@@ -8,7 +8,7 @@ use isthmus_mesh::failover::window::{LATENCY_BOUNDS_MS, LATENCY_BUCKETS};
 use crate::{
     api::Signals,
     by_name::update,
-    summary::{Counts, OTHER, Traffic},
+    summary::{Counts, FlowCounts, OTHER, Traffic},
 };
 
 /// The time after which the requests are summed up again.
@@ -141,7 +141,9 @@ impl Rates {
     /// Adds the requests of the clients in one cluster.
     pub(crate) fn add_traffic(&mut self, from: &str, traffic: &Traffic, is_member: impl Fn(&str) -> bool) {
         let pairs = self.pairs.entry(from.to_owned()).or_default();
-        for (key, counts) in traffic.flows().filter(|(key, _)| key.cluster.is_empty() || is_member(key.cluster)) {
+        for FlowCounts { key, counts, .. } in
+            traffic.each_flow().filter(|flow| flow.key.cluster.is_empty() || is_member(flow.key.cluster))
+        {
             let rate = Rate::new(counts, traffic.per_second());
             update(pairs, key.cluster, |sum| sum.add(&rate));
             if key.service != OTHER && !key.service.is_empty() {

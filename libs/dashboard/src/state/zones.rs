@@ -59,7 +59,7 @@ pub(crate) fn zones(state: &State) -> Vec<Zone<'_>> {
 }
 
 fn last_report<'a>(state: &'a State, cluster: &ClusterName) -> Option<&'a Report> {
-    Some(&state.received.get(cluster)?.annexes.public_dns)
+    Some(&state.last_summary(cluster)?.public_dns)
 }
 
 impl<'a> Zone<'a> {

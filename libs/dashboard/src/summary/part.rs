@@ -94,7 +94,7 @@ impl<T: Content> Part<T> {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.0.1
     }
 
@@ -109,7 +109,7 @@ impl<T: Content> Part<T> {
     }
 
     /// Joins a content with the bytes from which it was decoded.
-    pub(super) fn decoded(content: T, bytes: Vec<u8>) -> Self {
+    pub(crate) fn decoded(content: T, bytes: Vec<u8>) -> Self {
         Self(Arc::new((content, bytes)))
     }
 

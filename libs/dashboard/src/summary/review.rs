@@ -15,7 +15,7 @@ use super::{
     acceptance::{Acceptance, MEMORY_MS},
     incident::{GuardEffect, Incident, IncidentKind, MAX_INCIDENTS},
     part::OTHER,
-    traffic::{FlowKey, Rejections, Traffic},
+    traffic::{FlowCounts, FlowKey, Rejections, Traffic},
 };
 use crate::words::clip;
 
@@ -105,9 +105,9 @@ impl Review {
             self.extend(key, RequestCounts::default(), now_ms);
         }
         self.review_failures(traffic, now_ms);
-        let served = traffic.flows().filter(|(key, counts)| !key.cluster.is_empty() && counts.total() > 0);
-        let served: BTreeSet<_> = served.map(|(key, _)| (key.service, key.caller)).collect();
-        for (key, counts, rejections) in traffic.flows_with_rejections().filter(|(key, ..)| key.service != OTHER) {
+        let served = traffic.each_flow().filter(|flow| !flow.key.cluster.is_empty() && flow.counts.total() > 0);
+        let served: BTreeSet<_> = served.map(|flow| (flow.key.service, flow.key.caller)).collect();
+        for FlowCounts { key, counts, rejections } in traffic.each_flow().filter(|flow| flow.key.service != OTHER) {
             if rejections.sent_back > 0 {
                 let sent_back = RequestCounts { requests: rejections.sent_back, failed: rejections.sent_back };
                 self.extend(Key::new(Topic::SentBack, key), sent_back, now_ms);
@@ -134,7 +134,7 @@ impl Review {
 
     fn review_failures(&mut self, traffic: &Traffic, now_ms: u64) {
         let mut by_caller = BTreeMap::<_, (RequestCounts, u64)>::new();
-        for (key, counts) in traffic.flows().filter(|(key, _)| key.service != OTHER) {
+        for FlowCounts { key, counts, .. } in traffic.each_flow().filter(|flow| flow.key.service != OTHER) {
             let (sum, refused) = by_caller.entry((key.service, key.caller)).or_default();
             add(sum, RequestCounts { requests: counts.total(), failed: counts.failed.saturating_add(counts.refused) });
             *refused = refused.saturating_add(counts.refused);

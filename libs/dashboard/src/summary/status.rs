@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     connections::OpenConnections,
     part::{Content, InvalidSummary, require},
-    reported::ReportedProblem,
+    reported::{self, ClusterProblem},
 };
 use crate::{
     api::{ConfigObject, Health, Link, LinkFinding, OtherCertificate, ProxyCount, RefusedConnection, TrustDomain},
@@ -27,7 +27,7 @@ const NOTABLE_LOSS: f64 = 0.01;
 /// The proxies of a cluster, and its view of the others.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Status {
+pub struct ClusterStatus {
     /// For how long its control plane has run.
     pub uptime_ms: u64,
     /// Its sidecars and ambient pods.
@@ -45,12 +45,19 @@ pub struct Status {
     /// The error with which its federation member has stopped.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub member_error: String,
-    /// What its federation member reports, and the wrong clocks that it sees. Releases before 0.4.0 skip it.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub problems: Vec<ReportedProblem>,
+    /// The problems that it finds itself. Releases before 0.4.0 skip them.
+    #[serde(skip_serializing_if = "reported::are_all_faults", serialize_with = "reported::serialize_without_faults")]
+    pub problems: Vec<ClusterProblem>,
     /// The open connections of its clients. Releases before 0.4.0 skip them.
     #[serde(skip_serializing_if = "OpenConnections::is_empty")]
     pub open_connections: OpenConnections,
+}
+
+impl ClusterStatus {
+    /// Returns the reasons why something in the cluster's `cacerts` cannot be used.
+    pub(crate) fn authority_faults(&self) -> impl Iterator<Item = &str> {
+        self.problems.iter().filter(|problem| problem.is_authority_fault()).map(|problem| problem.text.as_str())
+    }
 }
 
 /// A cluster as another one sees it.
@@ -86,7 +93,7 @@ impl Peer {
     }
 }
 
-impl Content for Status {
+impl Content for ClusterStatus {
     const MAX_SIZE: usize = 24 << 10;
 
     fn to_bytes(&self) -> Vec<u8> {
@@ -105,7 +112,7 @@ impl Content for Status {
                 finding.message = clip(&finding.message, LinkFinding::MAX_MESSAGE);
             }
         }
-        ReportedProblem::limit(&mut status.problems);
+        ClusterProblem::limit(&mut status.problems);
         // Inserting in order leaves the nodes of a map half empty, and collecting fills them.
         status.peers = status.peers.into_iter().collect();
         Ok(status)

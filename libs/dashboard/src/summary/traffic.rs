@@ -1,6 +1,8 @@
 //! The requests of a cluster's clients within one window. A flow is those of one caller to one service in one cluster.
 //! Beyond a limit, flows lose their caller and then their service, so that sums stay right whatever the load.
 
+mod internal;
+
 use std::{cmp::Reverse, collections::HashMap};
 
 use isthmus_mesh::failover::window::LATENCY_BUCKETS;
@@ -107,6 +109,25 @@ pub struct FlowKey<'a> {
     pub cluster: &'a str,
 }
 
+/// A flow with all that is counted of it.
+#[derive(Clone, Copy, Debug)]
+pub struct FlowCounts<'a> {
+    /// Its names.
+    pub key: FlowKey<'a>,
+    /// Its requests and connections.
+    pub counts: &'a Counts,
+    /// Those that were turned down. A new count belongs here, because [`Counts`] cannot grow.
+    pub rejections: Rejections,
+}
+
+impl<'a> FlowCounts<'a> {
+    /// Returns a flow in which nothing was turned down.
+    #[must_use]
+    pub fn new(key: FlowKey<'a>, counts: &'a Counts) -> Self {
+        Self { key, counts, rejections: Rejections::default() }
+    }
+}
+
 /// A flow, with indexes into the names of its window.
 #[derive(Clone, PartialEq, Message)]
 struct Flow {
@@ -137,20 +158,6 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Returns the flows.
-    pub fn flows(&self) -> impl Iterator<Item = (FlowKey<'_>, &Counts)> {
-        self.flows_with_rejections().map(|(key, counts, _)| (key, counts))
-    }
-
-    pub(crate) fn flows_with_rejections(&self) -> impl Iterator<Item = (FlowKey<'_>, &Counts, Rejections)> {
-        let name = |index: u32| self.names.get(index as usize).map(String::as_str);
-        self.flows.iter().filter_map(move |flow| {
-            let key =
-                FlowKey { caller: name(flow.caller)?, service: name(flow.service)?, cluster: name(flow.cluster)? };
-            Some((key, &flow.counts, flow.rejections.unwrap_or_default()))
-        })
-    }
-
     /// Returns the factor that turns a count into a rate.
     pub(crate) fn per_second(&self) -> f64 {
         1000.0 / self.window_ms.max(1000) as f64
@@ -179,15 +186,15 @@ impl Content for Traffic {
     }
 
     fn shrink(&mut self) {
-        let mut flows: Vec<_> = self.flows_with_rejections().collect();
-        flows.sort_by_key(|(_, counts, _)| {
+        let mut flows: Vec<_> = self.each_flow().collect();
+        flows.sort_by_key(|FlowCounts { counts, .. }| {
             Reverse((counts.failed.max(counts.refused), !counts.declines.is_empty(), counts.total()))
         });
         let mut table = FlowTable { limit: flows.len() / 3, ..FlowTable::default() };
         // The incidents are the last to go.
         let kept = if table.limit == 0 { self.incidents.len() / 2 } else { self.incidents.len() };
-        for (key, counts, rejections) in flows {
-            table.add_with_rejections(key, counts, rejections, || true);
+        for flow in flows {
+            table.record(flow, || true);
         }
         let incidents = self.incidents.drain(..kept).collect();
         *self = Self { incidents, ..table.finish(self.window_ms) };
@@ -213,28 +220,6 @@ impl Default for FlowTable {
 }
 
 impl FlowTable {
-    /// Adds to a flow. A new one is ignored unless `exists` confirms its service and its cluster.
-    pub fn add(&mut self, key: FlowKey<'_>, counts: &Counts, exists: impl FnOnce() -> bool) {
-        self.add_with_rejections(key, counts, Rejections::default(), exists);
-    }
-
-    /// Does the same as [`FlowTable::add`], and adds what was turned down.
-    pub fn add_with_rejections(
-        &mut self,
-        key: FlowKey<'_>,
-        counts: &Counts,
-        rejections: Rejections,
-        exists: impl FnOnce() -> bool,
-    ) {
-        let index = self.find(key).or_else(|| exists().then(|| self.find_or_insert(self.within_limit(key))));
-        if let Some(flow) = index.and_then(|index| self.traffic.flows.get_mut(index)) {
-            flow.counts.add(counts, &mut self.name_budget);
-            if rejections != Rejections::default() {
-                flow.rejections.get_or_insert_default().add(rejections);
-            }
-        }
-    }
-
     /// Ends the window, which has lasted this long.
     #[must_use]
     pub fn finish(self, window_ms: u64) -> Traffic {

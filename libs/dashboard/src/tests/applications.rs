@@ -9,7 +9,7 @@ use crate::{
         overview::{Problem, ProblemKind, Situation},
         *,
     },
-    summary::{Counts, Declines, FlowKey, FlowTable, Part, Summary},
+    summary::{ClusterSummary, Counts, Declines, FlowCounts, FlowKey, FlowTable, Part},
 };
 
 const WEST: &str = "us-west-1";
@@ -73,9 +73,12 @@ const PODS: [&str; 4] = ["a-1", "a-2", "b-1", "b-2"];
 
 /// Lets windows pass in which these are the only requests.
 fn windows(sample: &mut Sample, count: u64, flows: &[Flow]) -> Situation {
-    run(sample, 5 * count, |from, summary: &mut Summary| {
+    run(sample, 5 * count, |from, summary: &mut ClusterSummary| {
         let mut table = FlowTable::default();
-        flows.iter().filter(|_| from == 1).for_each(|flow| table.add(flow.key, &flow.counts, || true));
+        flows
+            .iter()
+            .filter(|_| from == 1)
+            .for_each(|flow| table.record(FlowCounts::new(flow.key, &flow.counts), || true));
         summary.traffic = Part::new(table.finish(5000));
         edit_catalog(summary, |catalog| {
             for entry in &mut catalog.entries {

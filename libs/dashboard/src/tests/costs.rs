@@ -3,7 +3,10 @@
 use super::sample::Sample;
 use crate::{
     api::{CostQuery, Grouping, Price, Prices},
-    summary::{Content, Ledger, Part, SharedSummary, Status, Summary, TransferKey, Transfers, Volume},
+    summary::{
+        ClusterStatus, ClusterSummary, Content, Ledger, Part, TransferKey, Transfers, Volume,
+        internal::PublishedSummary,
+    },
 };
 
 const GB: u64 = 1_000_000_000;
@@ -25,7 +28,7 @@ fn the_bytes_of_all_clusters_are_grouped_and_each_crossing_has_its_price() {
         let crossing = Volume { cross_region: 4 * GB, at_caller: GB, at_server: GB, cross_zone: GB, ..sent(4 * GB) };
         ledger.add(key("shop/web", "eu-west-1"), &crossing);
         ledger.add(key("batch/report", "eu-west-1"), &Volume { unknown_zone: 9 * GB, ..sent(9 * GB) });
-        let summary = Summary { transfers: Part::new(ledger.advance(window_ms)), ..sample.summary(index) };
+        let summary = ClusterSummary { transfers: Part::new(ledger.advance(window_ms)), ..sample.summary(index) };
         sample.dashboard.receive(&sample.names[index], &summary.encode(), sample.now_ms).unwrap();
     }
     sample.dashboard.update(sample.membership.clone(), sample.now_ms);
@@ -56,9 +59,9 @@ fn any_number_of_callers_fits_and_a_large_one_keeps_its_name_for_an_hour() {
     }
     ledger.add(key("no\nname", "west"), &sent(1000));
     ledger.add(key("shop/backup", "west"), &sent(GB));
-    let bytes = Summary { transfers: Part::new(ledger.advance(HOUR_MS)), ..Summary::default() }.encode();
+    let bytes = ClusterSummary { transfers: Part::new(ledger.advance(HOUR_MS)), ..ClusterSummary::default() }.encode();
     assert!(bytes.len() <= Transfers::MAX_SIZE + 64);
-    let read = Summary::default().decode_next(&bytes).unwrap().transfers;
+    let read = ClusterSummary::default().decode_next(&bytes).unwrap().transfers;
     assert_eq!(read.rows.iter().map(|row| row.volume.sent).sum::<u64>(), GB + 11_000);
     assert!(read.rows.iter().any(|row| row.key.caller == "shop/backup"));
     assert_eq!(ledger.advance(HOUR_MS + 300_000), Transfers { window_ms: HOUR_MS, ..Transfers::default() });
@@ -68,15 +71,19 @@ fn any_number_of_callers_fits_and_a_large_one_keeps_its_name_for_an_hour() {
 fn a_quiet_cluster_among_100_sends_no_byte_for_transfers_and_a_busy_one_seldom() {
     let status = Sample::new(100, 1).status(0);
     let mut ledger = Ledger::default();
-    let mut shared = SharedSummary::default();
+    let mut shared = PublishedSummary::default();
     let mut publish = |seconds: u64, bytes: u64| {
         ledger.add_overhead(&sent(1000));
         if bytes > 0 {
             ledger.add(key("shop/web", "west"), &sent(bytes));
         }
-        let status = Part::new(Status { uptime_ms: seconds * 1000, ..status.clone() });
-        let local = Summary { status, transfers: Part::new(ledger.advance(seconds * 1000)), ..Summary::default() };
-        Summary { transfers: shared.update(&local).transfers.clone(), ..Summary::default() }.encode()
+        let status = Part::new(ClusterStatus { uptime_ms: seconds * 1000, ..status.clone() });
+        let local = ClusterSummary {
+            status,
+            transfers: Part::new(ledger.advance(seconds * 1000)),
+            ..ClusterSummary::default()
+        };
+        ClusterSummary { transfers: shared.update(&local).transfers.clone(), ..ClusterSummary::default() }.encode()
     };
     // These are five empty parts, as earlier releases encode them.
     let nothing = [10_u8, 0].repeat(5);

@@ -6,10 +6,10 @@ use super::{
 };
 use crate::{
     api::{
-        self, ConfigObject, ConfigState, Level, ServiceState,
+        ConfigObject, ConfigState, Level, ServiceState,
         overview::{ProblemKind, Situation},
     },
-    summary::{Config, Counts, FlowKey, FlowTable, GuardEffect, Part, Rejections, Review},
+    summary::{Config, Counts, FlowCounts, FlowKey, FlowTable, GuardEffect, Part, Rejections, Review},
 };
 
 const WEST: &str = "us-west-1";
@@ -40,7 +40,7 @@ impl Story {
         let situations = (0..count).map(|_| {
             let mut table = FlowTable::default();
             for (key, counts, rejections) in flows {
-                table.add_with_rejections(*key, counts, *rejections, || true);
+                table.record(FlowCounts { key: *key, counts, rejections: *rejections }, || true);
             }
             let mut traffic = table.finish(5000);
             self.review.review(&mut traffic, &self.ruled_out, self.sample.now_ms);
@@ -64,7 +64,6 @@ fn a_standby_that_turns_down_what_home_accepted_is_named_until_the_traffic_retur
         assert_eq!((situation.level, kinds(&situation)), (Level::Warning, vec![kind]));
         assert!(situation.problems[0].text.ends_with("; us-east-1 accepted 100 % before"), "{situation:?}");
         assert_eq!(story.sample.dashboard.service(SERVICE).unwrap().state, ServiceState::Degraded);
-        assert_eq!(story.sample.dashboard.mesh(None).summary.problems[0].kind, api::ProblemKind::Other);
         assert_eq!(story.windows(4, &[flow(EAST, 50, [0, 0])]).headline, HEALTHY);
     }
 }
@@ -168,14 +167,6 @@ fn a_rejected_object_is_a_problem_if_it_protects_something() {
         });
         assert_eq!(kinds(&situation).into_iter().take(1).collect::<Vec<_>>(), expected);
     }
-}
-
-#[test]
-fn the_types_of_the_last_release_have_the_same_json() {
-    let mut sample = Sample::new(3, 3);
-    run(&mut sample, 6, |_, _| {});
-    let released = serde_json::to_value(sample.dashboard.mesh(None)).unwrap();
-    assert_eq!(released, serde_json::to_value(sample.dashboard.overview(None)).unwrap());
 }
 
 #[test]

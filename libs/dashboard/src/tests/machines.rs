@@ -8,20 +8,18 @@ use super::{
 };
 use crate::{
     api::{Health, Level, ProgramState, overview::ProblemKind},
-    summary::{Annexes, Inventory, Part, Peer, Summary},
+    summary::{ClusterSummary, Inventory, Part, Peer},
 };
 
 /// Lets the second cluster send an inventory.
 fn send(sample: &mut Sample, inventory: Value) {
     let inventory = Part::new(serde_json::from_value::<Inventory>(inventory).unwrap());
-    let bytes = sample.summary(1).encode_with(&Annexes { inventory, ..Annexes::default() });
-    // This is how earlier releases read it.
-    Summary::default().decode_next(&bytes).unwrap();
+    let bytes = ClusterSummary { inventory, ..sample.summary(1) }.encode();
     sample.dashboard.receive(&sample.names[1], &bytes, sample.now_ms).unwrap();
     sample.dashboard.update(sample.membership.clone(), sample.now_ms);
 }
 
-fn set_peer(summary: &mut Summary, name: &str, peer: Peer) {
+fn set_peer(summary: &mut ClusterSummary, name: &str, peer: Peer) {
     let mut status = (*summary.status).clone();
     status.peers.insert(name.parse().unwrap(), peer);
     summary.status = Part::new(status);
@@ -78,7 +76,7 @@ fn clusters_without_an_address_are_told_of_transit_only_if_one_needs_the_other()
     sample.membership.members[2].gateways.clear();
     // Only the last cluster has the first service.
     let apart = |is_called: bool| {
-        move |from: usize, summary: &mut Summary| {
+        move |from: usize, summary: &mut ClusterSummary| {
             if from == 0 {
                 set_peer(summary, "eu-west-1", Peer { health: Health::Healthy, ..Peer::default() });
                 edit_catalog(summary, |catalog| catalog.entries[0].is_unused = !is_called);

@@ -6,11 +6,12 @@ use super::sample::Sample;
 use crate::{
     UNKNOWN_ROOT,
     api::{
-        self,
         overview::{ProblemKind, Situation},
         *,
     },
-    summary::{Catalog, Counts, FlowKey, FlowTable, Part, Peer, ReportedProblem, Status, Summary},
+    summary::{
+        Catalog, ClusterProblem, ClusterStatus, ClusterSummary, Counts, FlowCounts, FlowKey, FlowTable, Part, Peer,
+    },
 };
 
 /// The clusters of the sample. The first has the dashboard.
@@ -19,7 +20,7 @@ const EAST: usize = 1;
 const SERVICE: &str = "team-0/service-2";
 
 /// Lets time pass, in which each cluster sends an edited summary every second.
-pub(super) fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut Summary)) -> Situation {
+pub(super) fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut ClusterSummary)) -> Situation {
     for _ in 0..seconds {
         sample.now_ms += 1000;
         for from in 0..sample.names.len() {
@@ -32,9 +33,9 @@ pub(super) fn run(sample: &mut Sample, seconds: u64, edit: impl Fn(usize, &mut S
     sample.dashboard.overview(None).summary
 }
 
-fn unchanged(_: usize, _: &mut Summary) {}
+fn unchanged(_: usize, _: &mut ClusterSummary) {}
 
-fn status_of(cluster: usize, edit: impl Fn(&mut Status)) -> impl Fn(usize, &mut Summary) {
+fn status_of(cluster: usize, edit: impl Fn(&mut ClusterStatus)) -> impl Fn(usize, &mut ClusterSummary) {
     move |from, summary| {
         if from == cluster {
             let mut status = (*summary.status).clone();
@@ -44,7 +45,7 @@ fn status_of(cluster: usize, edit: impl Fn(&mut Status)) -> impl Fn(usize, &mut 
     }
 }
 
-fn east_from_west(edit: impl Fn(&mut Peer)) -> impl Fn(usize, &mut Summary) {
+fn east_from_west(edit: impl Fn(&mut Peer)) -> impl Fn(usize, &mut ClusterSummary) {
     status_of(WEST, move |status| edit(status.peers.get_mut(&"us-east-1".parse().unwrap()).unwrap()))
 }
 
@@ -53,27 +54,33 @@ fn finding(kind: &str) -> LinkFinding {
 }
 
 /// Leaves as the only traffic 50 requests from the west to each of these clusters, with their latency and failures.
-fn requests(flows: &[(&str, u64, u64)]) -> impl Fn(usize, &mut Summary) {
+fn requests(flows: &[(&str, u64, u64)]) -> impl Fn(usize, &mut ClusterSummary) {
     move |from, summary| {
         let mut table = FlowTable::default();
         for (cluster, latency_ms, failed) in flows.iter().filter(|_| from == WEST) {
             let mut latency = vec![0; latency_bucket(std::time::Duration::from_millis(*latency_ms))];
             latency.push(50);
             let counts = Counts { latency, failed: *failed, ..Counts::default() };
-            table.add(FlowKey { caller: "edge/ingress", service: SERVICE, cluster }, &counts, || true);
+            table.record(
+                FlowCounts::new(FlowKey { caller: "edge/ingress", service: SERVICE, cluster }, &counts),
+                || true,
+            );
         }
         summary.traffic = Part::new(table.finish(5000));
         edit_catalog(summary, |catalog| catalog.entries.iter_mut().for_each(|entry| entry.policy.clear()));
     }
 }
 
-pub(super) fn edit_catalog(summary: &mut Summary, edit: impl FnOnce(&mut Catalog)) {
+pub(super) fn edit_catalog(summary: &mut ClusterSummary, edit: impl FnOnce(&mut Catalog)) {
     let mut catalog = (*summary.catalog).clone();
     edit(&mut catalog);
     summary.catalog = Part::new(catalog);
 }
 
-fn both(first: impl Fn(usize, &mut Summary), second: impl Fn(usize, &mut Summary)) -> impl Fn(usize, &mut Summary) {
+fn both(
+    first: impl Fn(usize, &mut ClusterSummary),
+    second: impl Fn(usize, &mut ClusterSummary),
+) -> impl Fn(usize, &mut ClusterSummary) {
     move |from, summary| {
         first(from, summary);
         second(from, summary);
@@ -293,7 +300,7 @@ fn a_full_disk_and_a_missing_gateway_are_named() {
 
 #[test]
 fn exports_with_different_ports_are_named() {
-    let ports = |from, summary: &mut Summary| {
+    let ports = |from, summary: &mut ClusterSummary| {
         edit_catalog(summary, |catalog| catalog.entries[2].ports = vec![if from == EAST { 8090 } else { 8080 }]);
     };
     assert_eq!(
@@ -320,7 +327,7 @@ fn a_single_voter_is_counted_and_is_listed_only_without_a_quorum() {
 fn an_authority_is_a_warning_in_the_last_quarter_of_its_life_and_is_named_when_it_has_expired() {
     let mut sample = Sample::new(3, 3);
     let start_ms = sample.now_ms;
-    let short_lived = |from: usize, summary: &mut Summary| {
+    let short_lived = |from: usize, summary: &mut ClusterSummary| {
         if from == EAST {
             let mut trust = (*summary.trust).clone();
             trust.domain.roots[0].not_before_ms = start_ms;
@@ -336,22 +343,41 @@ fn an_authority_is_a_warning_in_the_last_quarter_of_its_life_and_is_named_when_i
 
 #[test]
 fn what_another_cluster_reports_is_listed_with_its_source_and_cannot_claim_any_kind() {
-    let reporting = |kind: api::ProblemKind| {
-        let problem = ReportedProblem { kind, cluster: Some("eu-west-1".into()), ..ReportedProblem::default() };
+    let reporting = |kind: ProblemKind| {
+        let problem = ClusterProblem { kind, cluster: Some("eu-west-1".into()), ..ClusterProblem::default() };
         run(&mut Sample::new(3, 3), 1, status_of(EAST, move |status| status.problems = vec![problem.clone()]))
     };
-    let copied = reporting(api::ProblemKind::Copied);
+    let copied = reporting(ProblemKind::Copied);
     assert_eq!(copied.headline, "eu-west-1 is running twice.");
     assert_eq!(copied.problems[0].seen_from, ["us-east-1"]);
-    assert_eq!(kinds(&reporting(api::ProblemKind::AuthorityExpired)), [ProblemKind::Degraded]);
+    assert_eq!(kinds(&reporting(ProblemKind::AuthorityExpired)), [ProblemKind::Degraded]);
+}
+
+#[test]
+fn the_faults_of_an_authority_are_one_problem_beside_a_full_list_and_end_with_their_report() {
+    let reporting = |reasons: &[&str]| {
+        let mut problems = vec![ClusterProblem { kind: ProblemKind::Copied, ..ClusterProblem::default() }; 9];
+        problems.extend(reasons.iter().map(|reason| ClusterProblem::authority_fault((*reason).into())));
+        ClusterProblem::limit(&mut problems);
+        // With a fixed uptime, only the part with the faults differs between the summaries.
+        status_of(EAST, move |status| {
+            status.uptime_ms = 60_000;
+            status.peers.values_mut().for_each(|peer| peer.since_ms = 0);
+            status.problems.clone_from(&problems);
+        })
+    };
+    let mut sample = Sample::new(3, 3);
+    let situation = run(&mut sample, 2, reporting(&["a key is wrong", "a list has expired"]));
+    assert_eq!(kinds(&situation), [ProblemKind::Copied, ProblemKind::AuthorityRefused]);
+    assert_eq!(situation.problems[1].text, "in us-east-1, a key is wrong; also, a list has expired");
+    assert_eq!(kinds(&run(&mut sample, 1, reporting(&[]))), [ProblemKind::Copied]);
 }
 
 #[test]
 fn a_switchover_is_a_problem_once_it_lasts() {
     let held = || {
         let service = Some("shop/db".to_owned());
-        let problem =
-            ReportedProblem { kind: api::ProblemKind::NoActiveCluster, service, ..ReportedProblem::default() };
+        let problem = ClusterProblem { kind: ProblemKind::NoActiveCluster, service, ..ClusterProblem::default() };
         status_of(EAST, move |status| status.problems = vec![problem.clone()])
     };
     let mut sample = Sample::new(3, 3);
@@ -361,10 +387,10 @@ fn a_switchover_is_a_problem_once_it_lasts() {
 
 #[test]
 fn a_second_writer_comes_before_every_other_problem() {
-    let problem = |kind| ReportedProblem { kind, service: Some("shop/db".to_owned()), ..ReportedProblem::default() };
-    let mut problems = vec![problem(api::ProblemKind::Copied); 8];
-    problems.push(problem(api::ProblemKind::StandbyOpen));
-    ReportedProblem::limit(&mut problems);
+    let problem = |kind| ClusterProblem { kind, service: Some("shop/db".to_owned()), ..ClusterProblem::default() };
+    let mut problems = vec![problem(ProblemKind::Copied); 8];
+    problems.push(problem(ProblemKind::StandbyOpen));
+    ClusterProblem::limit(&mut problems);
     let mut sample = Sample::new(3, 3);
     let situation = run(&mut sample, 5, status_of(EAST, move |status| status.problems.clone_from(&problems)));
     assert_eq!(situation.headline, "shop/db has a standby that may accept writes.");
@@ -379,7 +405,7 @@ fn a_control_plane_with_heartbeats_and_without_summaries_is_not_healthy() {
     for _ in 0..7 {
         sample.now_ms += 5000;
         let summary = sample.summary(WEST);
-        sample.dashboard.set_summary(&sample.names[WEST], summary, sample.now_ms);
+        sample.dashboard.insert_summary(&sample.names[WEST], summary, sample.now_ms);
         sample.dashboard.update(sample.membership.clone(), sample.now_ms);
     }
     assert_eq!(kinds(&sample.dashboard.overview(None).summary), [ProblemKind::Degraded]);
@@ -415,7 +441,7 @@ fn a_forecast_lists_a_service_of_the_system_only_if_it_is_exported_or_called() {
         });
         let mut table = FlowTable::default();
         let key = FlowKey { caller: "edge/ingress", service: "kube-system/called", cluster: "us-west-1" };
-        table.add(key, &Counts { latency: vec![50], ..Counts::default() }, || true);
+        table.record(FlowCounts::new(key, &Counts { latency: vec![50], ..Counts::default() }), || true);
         summary.traffic = Part::new(table.finish(5000));
     });
     for scenario in ["down", "drained"] {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{problems::run, sample::Sample};
 use crate::{
     api::overview::{Mesh, ProblemKind},
-    summary::{Annexes, Part},
+    summary::{ClusterSummary, Part},
 };
 
 fn report(sample: &Sample, health: Value) -> Value {
@@ -21,10 +21,10 @@ fn after(sample: &mut Sample, seconds: u64, reports: &[Value]) -> Mesh {
     for _ in 0..=seconds / 5 {
         sample.now_ms += 5000;
         let own = sample.summary(0);
-        sample.dashboard.set_summary(&sample.names[0], own, sample.now_ms);
+        sample.dashboard.insert_summary(&sample.names[0], own, sample.now_ms);
         for (index, report) in (1..).zip(reports) {
             let public_dns = Part::new(serde_json::from_value(report.clone()).unwrap());
-            let bytes = sample.summary(index).encode_with(&Annexes { public_dns, ..Annexes::default() });
+            let bytes = ClusterSummary { public_dns, ..sample.summary(index) }.encode();
             sample.dashboard.receive(&sample.names[index], &bytes, sample.now_ms).unwrap();
         }
         sample.dashboard.update(sample.membership.clone(), sample.now_ms);

@@ -13,7 +13,7 @@ use crate::{
         overview::{ProblemKind, Situation},
     },
     simulation::{FailureDomain, Model, Trial},
-    summary::{Annexes, Cause, Counts, Dependencies, FlowKey, FlowTable, Part, Place, Rehearsal},
+    summary::{Cause, Counts, Dependencies, FlowCounts, FlowKey, FlowTable, Part, Place, Rehearsal},
 };
 
 const WEST: &str = "us-west-1";
@@ -105,19 +105,19 @@ impl Fleet {
         for &([_, caller, service], rate) in self.flows.iter().filter(|([cluster, ..], _)| *cluster == from) {
             let entry = summary.catalog.entries.iter().find(|entry| entry.service == service).unwrap();
             let cluster = summary.catalog.name(entry.places.iter().find(|place| place.traffic > 0.0).unwrap());
-            table.add(
-                FlowKey { caller, service, cluster },
-                &Counts { latency: vec![rate], ..Counts::default() },
+            table.record(
+                FlowCounts::new(
+                    FlowKey { caller, service, cluster },
+                    &Counts { latency: vec![rate], ..Counts::default() },
+                ),
                 || true,
             );
         }
         summary.traffic = Part::new(table.finish(1000));
         let hosts = json!({ "isComplete": true, "hosts": self.hosts.get(from).unwrap_or(&json!([])) });
-        Some(summary.encode_with(&Annexes {
-            rehearsal: Part::new(self.rehearsals.get(from)?.clone().limited()),
-            public_hosts: Part::new(serde_json::from_value(hosts).unwrap()),
-            ..Annexes::default()
-        }))
+        summary.rehearsal = Part::new(self.rehearsals.get(from)?.clone().limited());
+        summary.public_hosts = Part::new(serde_json::from_value(hosts).unwrap());
+        Some(summary.encode())
     }
 
     fn report(&mut self, how: &str, clusters: &str) -> ReadinessReport {

@@ -10,8 +10,8 @@ use isthmus_dashboard::{
     api::{self, ConfigObject, Federation, Health, Link, LinkState, Quorum, Range, Root},
     series::Series,
     summary::{
-        Catalog, Cause, Config, Counts, Entry, FlowKey, FlowTable, OpenConnections, Part, Peer, Status, Summary,
-        Traffic, Trust,
+        Catalog, Cause, Config, Counts, Entry, FlowKey, FlowTable, OpenConnections, Part, Peer, Traffic, Trust,
+        internal::{ClusterStatus, ClusterSummary, FlowCounts},
     },
 };
 use isthmus_mesh::{
@@ -101,7 +101,7 @@ impl Sample {
         all
     }
 
-    pub fn summary(&self, from: usize) -> Summary {
+    pub fn summary(&self, from: usize) -> ClusterSummary {
         let export =
             |name: &String| ConfigObject { kind: "ServiceExport".into(), name: name.clone(), ..Default::default() };
         let mut trust = Trust { trusted: self.names.iter().map(ToString::to_string).collect(), ..Trust::default() };
@@ -110,17 +110,17 @@ impl Sample {
             not_after_ms: 2 * START_MS,
             ..Root::default()
         });
-        Summary {
+        ClusterSummary {
             status: Part::new(self.status(from)),
             traffic: Part::new(self.traffic(from, 1)),
             catalog: Part::new(self.catalog(from)),
             config: Part::new(Config { objects: self.services.iter().map(export).collect(), ..Config::default() }),
             trust: Part::new(trust),
-            transfers: Part::default(),
+            ..ClusterSummary::default()
         }
     }
 
-    pub fn status(&self, from: usize) -> Status {
+    pub fn status(&self, from: usize) -> ClusterStatus {
         let peers = self.names.iter().enumerate().filter(|(to, _)| *to != from).map(|(to, name)| {
             let state = if self.reaches(from, to) { LinkState::Up } else { LinkState::Lost };
             let link = Link {
@@ -134,12 +134,12 @@ impl Sample {
                 Peer { health: self.health(from, to), since_ms: self.now_ms, share: 1.0, link, ..Peer::default() },
             )
         });
-        Status {
+        ClusterStatus {
             uptime_ms: self.now_ms - START_MS,
             gateways: vec!["gateway".into()],
             peers: peers.collect(),
             open_connections: OpenConnections::new(self.open_connections.clone(), &[]),
-            ..Status::default()
+            ..ClusterStatus::default()
         }
     }
 
@@ -157,7 +157,7 @@ impl Sample {
                 }
                 let caller = self.services.get(index + caller * caller).map_or("edge/ingress", String::as_str);
                 let key = FlowKey { caller, service, cluster: to.map_or("", |to| self.names[to].as_str()) };
-                (0..reports).for_each(|_| table.add(key, &counts, || true));
+                (0..reports).for_each(|_| table.record(FlowCounts::new(key, &counts), || true));
             }
         }
         table.finish(5000)

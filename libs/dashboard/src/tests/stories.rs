@@ -44,7 +44,7 @@ impl Sample {
     }
 
     fn simulate(&self, query: serde_json::Value) -> Result<Simulation, Error> {
-        self.dashboard.simulate(serde_json::from_value(query).unwrap())
+        self.dashboard.simulation_page(serde_json::from_value(query).unwrap()).map(|page| page.simulation)
     }
 }
 
@@ -233,7 +233,7 @@ fn a_new_root_is_accepted_once_every_cluster_trusts_it() {
             ..Root::default()
         }));
         summary.trust = Part::new(trust);
-        sample.dashboard.set_summary(&sample.names[from], summary, sample.now_ms);
+        sample.dashboard.insert_summary(&sample.names[from], summary, sample.now_ms);
         sample.run(1, &[]);
         assert_eq!(sample.dashboard.trust().domains[0].rotation.as_ref().unwrap().stage, stage);
     }

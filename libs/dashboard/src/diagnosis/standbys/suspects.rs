@@ -17,7 +17,7 @@ pub(super) fn behind_uneven_hosts(state: &State) -> BTreeSet<String> {
     let mut failing = BTreeSet::new();
     let mut digests = BTreeMap::new();
     for cluster in state.names() {
-        for host in state.annexes(cluster).into_iter().flat_map(|annexes| &annexes.public_hosts.hosts) {
+        for host in state.current(cluster).into_iter().flat_map(|summary| &summary.public_hosts.hosts) {
             failing.extend(host.obstacle.map(|_| &host.name));
             if *digests.entry(&host.name).or_insert(host.rules_digest) != host.rules_digest {
                 failing.insert(&host.name);
@@ -60,8 +60,10 @@ pub(super) fn possibly_overloaded(state: &State, limits: &[&Finding]) -> BTreeSe
 
 /// Adds the direct and indirect callers, whose moves would move the requests of the suspects.
 pub(super) fn with_callers<'a>(state: &'a State, suspects: &'a BTreeSet<String>) -> HashSet<&'a str> {
-    let flows =
-        state.reporting().flat_map(|(_, summary)| summary.traffic.flows()).map(|(key, _)| (key.caller, key.service));
+    let flows = state
+        .reporting()
+        .flat_map(|(_, summary)| summary.traffic.each_flow())
+        .map(|flow| (flow.key.caller, flow.key.service));
     let rehearsed = state.names().filter_map(|name| state.rehearsal(name)).flat_map(|one| one.dependencies.edges());
     let mut callers = HashMap::<&str, BTreeSet<&str>>::new();
     for (caller, service) in flows.chain(rehearsed) {

@@ -9,7 +9,7 @@ use crate::{
     },
     diagnosis::assessment::{Assessment, Trouble, Verdict},
     state::{RunningOperation, State},
-    summary::{RouteState, Summary},
+    summary::{ClusterSummary, RouteState},
     words::operation_title,
 };
 
@@ -130,7 +130,7 @@ pub(crate) fn of_objectives(state: &State) -> impl Iterator<Item = (String, Even
 }
 
 /// Returns the rejected objects of a cluster, and the steps of its rotation.
-pub(crate) fn of_summary(cluster: &ClusterName, summary: &Summary, now_ms: u64) -> Vec<(String, Event)> {
+pub(crate) fn of_summary(cluster: &ClusterName, summary: &ClusterSummary, now_ms: u64) -> Vec<(String, Event)> {
     let event = |kind, text, why| Event {
         at_ms: now_ms,
         kind,

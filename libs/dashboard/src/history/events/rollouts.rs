@@ -9,7 +9,7 @@ use isthmus_mesh::name::ClusterName;
 use crate::{
     api::{Event, EventKind, Level},
     history::journal::Journal,
-    summary::{Entry, Summary},
+    summary::{ClusterSummary, Entry},
 };
 
 /// Workloads that register this soon after the start of their control plane are not new.
@@ -43,7 +43,7 @@ impl Rollouts {
         &mut self,
         cluster: &ClusterName,
         old: &BTreeMap<&str, &Entry>,
-        new: &Summary,
+        new: &ClusterSummary,
         at_ms: u64,
         journal: &mut Journal,
     ) {
@@ -121,19 +121,20 @@ impl Rollout {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::summary::{Catalog, Part, Status};
+    use crate::summary::{Catalog, ClusterStatus, Part};
 
     /// Takes the versions and the healthy ones of three endpoints, one state a minute. The last state stays.
     fn minutes_and_level(states: &[(&str, u32)]) -> (u64, Option<u64>, Level) {
-        let (mut rollouts, mut journal, mut last) = (Rollouts::default(), Journal::default(), Summary::default());
+        let (mut rollouts, mut journal, mut last) =
+            (Rollouts::default(), Journal::default(), ClusterSummary::default());
         for minute in 0..20 {
             let ((versions, healthy), now_ms) = (states[minute.min(states.len() - 1)], minute as u64 * 60_000);
             let versions = versions.split(' ').map(Into::into).collect();
             let entries = vec![Entry { service: "shop/cart".into(), healthy, total: 3, versions, ..Entry::default() }];
-            let summary = Summary {
-                status: Part::new(Status { uptime_ms: STARTUP_MS, ..Status::default() }),
+            let summary = ClusterSummary {
+                status: Part::new(ClusterStatus { uptime_ms: STARTUP_MS, ..ClusterStatus::default() }),
                 catalog: Part::new(Catalog { entries, ..Catalog::default() }),
-                ..Summary::default()
+                ..ClusterSummary::default()
             };
             let old = last.catalog.entries.iter().map(|entry| (entry.service.as_str(), entry)).collect();
             rollouts.compare(&"east".parse().unwrap(), &old, &summary, now_ms, &mut journal);

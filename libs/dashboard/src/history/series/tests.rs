@@ -1,5 +1,5 @@
 use super::*;
-use crate::summary::{Counts, FlowKey, FlowTable};
+use crate::summary::{Counts, FlowCounts, FlowKey, FlowTable};
 
 /// The first step of a segment of both resolutions.
 const STEP: u64 = 360_000_000;
@@ -8,7 +8,7 @@ fn rates(services: impl IntoIterator<Item = (String, u64)>) -> Rates {
     let mut rates = Rates::default();
     for (service, requests) in services {
         let (mut table, counts) = (FlowTable::default(), Counts { latency: vec![0, requests], ..Counts::default() });
-        table.add(FlowKey { caller: "a/b", service: &service, cluster: "east" }, &counts, || true);
+        table.record(FlowCounts::new(FlowKey { caller: "a/b", service: &service, cluster: "east" }, &counts), || true);
         rates.add_traffic("east", &table.finish(1000), |_| true);
     }
     rates

@@ -1,7 +1,7 @@
 //! The summary of the local cluster as other clusters get it. Only changed bytes travel, so it leaves out the changes
 //! whose number grows with the mesh. A small mesh gets everything.
 
-use super::{Annexes, Catalog, Config, Dependencies, Entry, Part, Peer, Rehearsal, Status, Summary};
+use super::{Catalog, ClusterStatus, ClusterSummary, Config, Dependencies, Entry, Part, Peer};
 use crate::api::ConfigObject;
 
 /// With more unused services than this, other clusters get none of them.
@@ -19,41 +19,42 @@ const TRANSFERS_RENEWAL_MS: u64 = 30_000;
 
 /// What other clusters get of the local summary.
 #[derive(Debug, Default)]
-pub struct SharedSummary {
-    summary: Summary,
+pub struct PublishedSummary {
+    summary: ClusterSummary,
     /// The catalog from which the shared one was made.
     source: Part<Catalog>,
-    /// The rehearsal with which it was made.
-    rehearsal: Part<Rehearsal>,
     /// The uptime at which the transfers were last renewed.
     transfers_at_ms: u64,
 }
 
-impl SharedSummary {
+impl PublishedSummary {
     /// Follows the local summary, and returns the summary to publish.
-    pub fn update(&mut self, local: &Summary) -> &Summary {
-        self.update_with(local, &Annexes::default())
-    }
-
-    /// Does the same, and keeps the routes that a simulation needs to follow the calls in the annexes.
-    pub fn update_with(&mut self, local: &Summary, annexes: &Annexes) -> &Summary {
-        let last = std::mem::replace(&mut self.rehearsal, annexes.rehearsal.clone());
-        let has_other_calls = !last.is_same(&self.rehearsal) && last.dependencies != self.rehearsal.dependencies;
+    pub fn update(&mut self, local: &ClusterSummary) -> &ClusterSummary {
+        let last = &self.summary;
+        // A simulation needs the routes of all calls that the rehearsal names.
+        let has_other_calls =
+            !last.rehearsal.is_same(&local.rehearsal) && last.rehearsal.dependencies != local.rehearsal.dependencies;
+        // The parts that are not named here are published as they are.
+        self.summary = ClusterSummary {
+            status: last.status.clone(),
+            catalog: last.catalog.clone(),
+            config: last.config.clone(),
+            transfers: last.transfers.clone(),
+            ..local.clone()
+        };
         if is_outdated(&self.summary.status, &local.status) {
             self.summary.status = local.status.clone();
         }
         if has_other_calls || !self.source.is_same(&local.catalog) {
             self.source = local.catalog.clone();
-            self.summary.catalog = without_unused(&local.catalog, &self.rehearsal.dependencies);
+            self.summary.catalog = without_unused(&local.catalog, &local.rehearsal.dependencies);
         }
-        self.summary.traffic = local.traffic.clone();
         self.update_config(&local.config, local.status.peers.len());
-        self.summary.trust = local.trust.clone();
         self.update_transfers(local);
         &self.summary
     }
 
-    fn update_transfers(&mut self, local: &Summary) {
+    fn update_transfers(&mut self, local: &ClusterSummary) {
         let links = local.status.peers.len();
         let shared = &self.summary.transfers;
         // The overhead grows all the time. In a large mesh that alone is no news, so a quiet cluster sends nothing.
@@ -80,9 +81,9 @@ impl SharedSummary {
     }
 }
 
-fn is_outdated(shared: &Status, local: &Status) -> bool {
-    let without_figures = |status: &Status| {
-        let mut status = Status { uptime_ms: status.uptime_ms.min(STARTUP_MS), ..status.clone() };
+fn is_outdated(shared: &ClusterStatus, local: &ClusterStatus) -> bool {
+    let without_figures = |status: &ClusterStatus| {
+        let mut status = ClusterStatus { uptime_ms: status.uptime_ms.min(STARTUP_MS), ..status.clone() };
         status.peers.values_mut().for_each(Peer::clear_figures);
         status
     };

@@ -7,12 +7,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{
-    events::Level,
-    failover::Activity,
-    mesh::{Attention, Cluster, Link, Totals, Traffic},
-    overview,
-};
+use crate::api::{Activity, Attention, Cluster, Level, Link, Totals, Traffic, overview};
 
 /// [`overview::Mesh`] as 0.4.0 has it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -113,6 +108,10 @@ impl ProblemKind {
     #[must_use]
     pub fn degrades_link(self) -> bool {
         overview::ProblemKind::from(self).degrades_link()
+    }
+
+    pub(super) fn of(kind: overview::ProblemKind) -> Self {
+        with_same_json(&kind)
     }
 }
 

@@ -1,0 +1,31 @@
+//! Adds and reads flows, for this crate and for control.
+
+use super::{FlowCounts, FlowKey, FlowTable, Rejections, Traffic};
+
+#[doc(hidden)]
+impl Traffic {
+    /// Returns the flows.
+    pub fn each_flow(&self) -> impl Iterator<Item = FlowCounts<'_>> {
+        let name = |index: u32| self.names.get(index as usize).map(String::as_str);
+        self.flows.iter().filter_map(move |flow| {
+            let key =
+                FlowKey { caller: name(flow.caller)?, service: name(flow.service)?, cluster: name(flow.cluster)? };
+            Some(FlowCounts { key, counts: &flow.counts, rejections: flow.rejections.unwrap_or_default() })
+        })
+    }
+}
+
+#[doc(hidden)]
+impl FlowTable {
+    /// Adds to a flow. A new one is ignored unless `exists` confirms its service and its cluster.
+    pub fn record(&mut self, more: FlowCounts<'_>, exists: impl FnOnce() -> bool) {
+        let FlowCounts { key, counts, rejections } = more;
+        let index = self.find(key).or_else(|| exists().then(|| self.find_or_insert(self.within_limit(key))));
+        if let Some(flow) = index.and_then(|index| self.traffic.flows.get_mut(index)) {
+            flow.counts.add(counts, &mut self.name_budget);
+            if rejections != Rejections::default() {
+                flow.rejections.get_or_insert_default().add(rejections);
+            }
+        }
+    }
+}
