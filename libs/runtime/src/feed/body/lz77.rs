@@ -1,6 +1,15 @@
 //! LZ77 with a preset dictionary, for JSON of a few hundred bytes. Deflate takes longer to set up than this takes for a
 //! resource. The format never leaves the process, so it and the dictionary may change at any time.
 //!
+//! `lz4_flex` hashes the dictionary again in each call, so it needs twice the instructions to compress a resource, which a
+//! client does in every update. These are the means of the demo's 15 services, endpoints and failover plans, of 437 bytes
+//! each, with the same dictionary, as callgrind counts them at `opt-level = 3`:
+//!
+//! | | bytes | instructions to compress | to decompress |
+//! | --- | --- | --- | --- |
+//! | this file | 118 | 10,200 | 2,600 |
+//! | `lz4_flex` 1.0.1 | 120 | 20,000 | 2,300 |
+//!
 //! A byte below 128 is followed by that many literal bytes. Any other one is the length of a copy, and is followed by its
 //! distance in two bytes. A copy may reach into the key of the resource and into the dictionary.
 
