@@ -9,17 +9,14 @@
 //! before 1.1.2 crash on the notes that later versions attach to a set. So an old nft in the image would crash on the
 //! node's sets, and a new one would crash the nft of kube-proxy. These sets have no notes, and every version reads them.
 
-mod rule;
-mod transaction;
-
 use std::{collections::BTreeSet, net::SocketAddr};
 
+use isthmus_tcp::{
+    internal::{Set, Transaction},
+    nftables::Rule,
+};
 use rustix::io::Errno;
 
-use self::{
-    rule::{Rule, Set},
-    transaction::Transaction,
-};
 use crate::{ambient::PROBE_SOURCE_PORTS, error::Error};
 
 const TABLE: &str = "isthmus_probes";
@@ -34,7 +31,7 @@ pub fn apply(targets: &BTreeSet<SocketAddr>, kubelet_user: u32) -> Result<(), Er
     if !targets.is_empty() {
         add_table(&mut transaction, targets, kubelet_user);
     }
-    transaction.commit().map_err(|cause| {
+    transaction.commit_acknowledged().map_err(|cause| {
         let error = Error::Netlink { what: "the nftables table isthmus_probes", cause };
         let lacks_module = [Errno::NOENT, Errno::OPNOTSUPP, Errno::PROTONOSUPPORT].contains(&cause);
         if lacks_module { Error::Ambient(Box::new(error)) } else { error }
@@ -44,17 +41,19 @@ pub fn apply(targets: &BTreeSet<SocketAddr>, kubelet_user: u32) -> Result<(), Er
 fn add_table(transaction: &mut Transaction, targets: &BTreeSet<SocketAddr>, kubelet_user: u32) {
     transaction.add_table();
     // The kubelet calls the pod itself. What a process of its user sends to a Service is no probe.
-    let from_kubelet = || Rule::tcp().user(kubelet_user).without_dnat();
+    let from_kubelet = || Rule::default().tcp().user(kubelet_user).without_dnat();
     let mut rewrites = vec![];
-    let mut guards = vec![Rule::tcp().syn(false).then_return(), from_kubelet().then_return()];
+    let mut guards = vec![Rule::default().tcp_after_syn().then_return(), from_kubelet().then_return()];
     let (ipv4, ipv6): (Vec<_>, Vec<_>) = targets.iter().copied().partition(SocketAddr::is_ipv4);
     for (set, elements) in [(Set::IPV4, ipv4), (Set::IPV6, ipv6)] {
         if elements.is_empty() {
             continue;
         }
         transaction.add_set(set, &elements);
-        rewrites.push(from_kubelet().destination_in(set).syn(true).then_snat(PROBE_SOURCE_PORTS));
-        guards.push(Rule::tcp().destination_in(set).source_port_in(PROBE_SOURCE_PORTS).local_source().then_drop());
+        rewrites.push(from_kubelet().destination_in(set).syn().snat(PROBE_SOURCE_PORTS));
+        guards.push(
+            Rule::default().tcp().destination_in(set).source_port_in(PROBE_SOURCE_PORTS).local_source().discard(),
+        );
     }
     // kube-proxy masquerades at priority 100, and only the first translation of a flow counts.
     transaction.add_postrouting_chain("rewrite", "nat", 99, rewrites);

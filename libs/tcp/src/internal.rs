@@ -1,4 +1,5 @@
-//! Reads from the kernel when the peer of a connection was last heard (`TCP_INFO`). Only the crates of Isthmus use this.
+//! What only the crates of Isthmus use: when the peer of a connection was last heard (`TCP_INFO`), and tables of nftables
+//! with sets.
 
 #![allow(unsafe_code, reason = "neither socket2 nor rustix has this option")]
 
@@ -10,6 +11,8 @@ use std::{
 };
 
 use libc::{IPPROTO_TCP, TCP_INFO, socklen_t, tcp_info};
+
+pub use crate::nftables::{rule::internal::Set, transaction::Transaction};
 
 /// What has last happened on a connection.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,29 +1,22 @@
-//! Sets up the loopback device with rtnetlink(7), sends changes to nftables, and reads the packets that it logs
-//! (`nfnetlink_log.h`).
+//! Sets up the loopback device with rtnetlink(7), and reads the packets that nftables logs (`nfnetlink_log.h`).
 
 use std::{io, net::IpAddr, os::fd::OwnedFd};
 
-use isthmus_base::netlink::{Attributes, Message, NLM_F_ACK, NLM_F_APPEND, NLM_F_CREATE, Socket, find_attribute};
-use rustix::{
-    io::Errno,
-    net::{netlink::NETFILTER, sockopt},
-};
+use isthmus_base::netlink::{Attributes, Message, NLM_F_ACK, NLM_F_CREATE, Socket, find_attribute};
+use rustix::net::{netlink::NETFILTER, sockopt};
 
 const RTM_SETLINK: u16 = 19;
 const RTM_NEWADDR: u16 = 20;
 const RTM_NEWROUTE: u16 = 24;
 const RTM_GETROUTE: u16 = 26;
-const RTN_LOCAL: u8 = 2;
+pub(crate) const RTN_LOCAL: u8 = 2;
 const RTA_DST: u16 = 1;
 const IFF_UP: u32 = 1;
 const IFLA_GSO_MAX_SEGS: u16 = 40;
 const IFA_LOCAL: u16 = 2;
 const RTA_OIF: u16 = 4;
 const RTA_PREFSRC: u16 = 7;
-const NFNL_MSG_BATCH_BEGIN: u16 = 16;
-const NFNL_MSG_BATCH_END: u16 = 17;
-const NFNL_SUBSYS_NFTABLES: u16 = 10;
-const NFPROTO_INET: u8 = 1;
+pub(crate) const NFPROTO_INET: u8 = 1;
 const NFULNL_MSG_CONFIG: u16 = 0x401;
 const NFULA_CFG_CMD: u16 = 1;
 const NFULNL_CFG_CMD_BIND: u8 = 1;
@@ -66,24 +59,6 @@ pub(crate) fn is_local(address: IpAddr) -> io::Result<bool> {
     let route = socket.receive().map_err(|_| io::Error::other(format!("there is no route to {address}")))?;
     // The type of the route is the eighth byte of an `rtmsg`.
     Ok(route.get(7) == Some(&RTN_LOCAL))
-}
-
-/// Makes all changes in the family `inet`, or none. Each has its kind of message and its attributes.
-pub(crate) fn change_nftables(changes: Vec<(u16, Attributes)>) -> io::Result<()> {
-    let subsystem = [[0, 0], NFNL_SUBSYS_NFTABLES.to_be_bytes()].concat();
-    let mut batch = vec![Message::new(NFNL_MSG_BATCH_BEGIN, 0, &subsystem, Attributes::new())];
-    for (kind, attributes) in changes {
-        let kind = (NFNL_SUBSYS_NFTABLES << 8) | kind;
-        batch.push(Message::new(kind, NLM_F_CREATE | NLM_F_APPEND, &[NFPROTO_INET, 0, 0, 0], attributes));
-    }
-    batch.push(Message::new(NFNL_MSG_BATCH_END, 0, &subsystem, Attributes::new()));
-    let socket = Socket::open(Some(NETFILTER))?;
-    socket.send(&batch)?;
-    // Without `NLM_F_ACK`, the kernel answers only with errors.
-    match socket.receive() {
-        Ok(_) | Err(Errno::AGAIN) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// Returns a socket that receives the packets of a log group.

@@ -1,188 +1,15 @@
 //! Writes a chain of nftables over netlink, so the machine needs no `nft`. The numbers are those of
-//! `linux/netfilter/nf_tables.h`, where an attribute has the number of its place in its enum. `nft --debug=netlink` prints
-//! the expressions of a rule.
+//! `linux/netfilter/nf_tables.h`, where an attribute has the number of its place in its enum.
 
-use std::{
-    io,
-    net::{IpAddr, SocketAddr},
-};
+pub(crate) mod rule;
+pub(crate) mod transaction;
 
-use isthmus_base::netlink::Attributes;
+use std::io;
 
-use crate::netlink::{self, LOOPBACK_INDEX, encode};
+pub use self::rule::Rule;
+use self::transaction::{NF_INET_POST_ROUTING, NF_INET_PRE_ROUTING, Transaction};
 
-const NFT_MSG_NEWTABLE: u16 = 0;
-const NFT_MSG_DELTABLE: u16 = 2;
-const NFT_MSG_NEWCHAIN: u16 = 3;
-const NFT_MSG_NEWRULE: u16 = 6;
-const NF_INET_PRE_ROUTING: u32 = 0;
-const NF_INET_POST_ROUTING: u32 = 4;
 const NF_IP_PRI_MANGLE: i32 = -150;
-const NF_DROP: u32 = 0;
-const NF_ACCEPT: u32 = 1;
-const NFT_REG_VERDICT: u32 = 0;
-const NFT_REG_1: u32 = 1;
-const NFT_REG_2: u32 = 2;
-const NFT_CMP_EQ: u32 = 0;
-const NFT_CMP_NEQ: u32 = 1;
-const NFT_META_MARK: u32 = 3;
-const NFT_META_OIF: u32 = 5;
-const NFT_META_SKUID: u32 = 10;
-const NFT_META_NFPROTO: u32 = 15;
-const NFT_META_L4PROTO: u32 = 16;
-const NFT_PAYLOAD_NETWORK_HEADER: u32 = 1;
-const NFT_PAYLOAD_TRANSPORT_HEADER: u32 = 2;
-const NFT_PAYLOAD_CSUM_INET: u32 = 1;
-const NFT_SOCKET_TRANSPARENT: u32 = 0;
-
-const IPPROTO_TCP: u8 = 6;
-const TCP_FLAGS_OFFSET: u32 = 13;
-const TCP_CHECKSUM_OFFSET: u32 = 16;
-const SYN: u8 = 0x02;
-const ACK: u8 = 0x10;
-
-/// A list of expressions. Each method adds the expressions for the words of `nft` in its comment.
-#[derive(Default)]
-pub struct Rule(Vec<Attributes>);
-
-impl Rule {
-    /// `meta l4proto tcp`
-    pub fn tcp(self) -> Self {
-        self.load_meta(NFT_META_L4PROTO).compare(NFT_CMP_EQ, &[IPPROTO_TCP])
-    }
-
-    /// `tcp flags & (syn | ack) != syn`
-    pub fn tcp_after_syn(self) -> Self {
-        self.tcp()
-            .load_payload(NFT_PAYLOAD_TRANSPORT_HEADER, TCP_FLAGS_OFFSET, 1)
-            .bitwise(1, &[SYN | ACK], &[0])
-            .compare(NFT_CMP_NEQ, &[SYN])
-    }
-
-    /// `meta l4proto != tcp`
-    pub(crate) fn not_tcp(self) -> Self {
-        self.load_meta(NFT_META_L4PROTO).compare(NFT_CMP_NEQ, &[IPPROTO_TCP])
-    }
-
-    /// `oif != lo`
-    pub(crate) fn not_to_loopback(self) -> Self {
-        self.load_meta(NFT_META_OIF).compare(NFT_CMP_NEQ, &LOOPBACK_INDEX.to_ne_bytes())
-    }
-
-    /// `meta skuid != 4294967295`, which is the number of no user.
-    pub(crate) fn has_user(self) -> Self {
-        self.load_meta(NFT_META_SKUID).compare(NFT_CMP_NEQ, &[0xFF; 4])
-    }
-
-    /// `meta skuid & BIT != 0`
-    pub(crate) fn user_has_bit(self, bit: u32) -> Self {
-        self.load_meta(NFT_META_SKUID).bitwise(4, &bit.to_ne_bytes(), &[0; 4]).compare(NFT_CMP_NEQ, &[0; 4])
-    }
-
-    /// `tcp FIELD set VALUE`
-    pub(crate) fn set_tcp_field(self, offset: u8, value: &[u8]) -> Self {
-        self.tcp().load_value(NFT_REG_1, value).store_in_tcp_header(offset, value.len() as u32)
-    }
-
-    /// `tcp FIELD set tcp FIELD | BIT`, for a field of four bytes.
-    pub(crate) fn set_tcp_bit(self, offset: u8, bit: u32) -> Self {
-        self.tcp()
-            .load_payload(NFT_PAYLOAD_TRANSPORT_HEADER, offset.into(), 4)
-            .bitwise(4, &(!bit).to_be_bytes(), &bit.to_be_bytes())
-            .store_in_tcp_header(offset, 4)
-    }
-
-    /// `meta mark MARK`
-    pub fn mark(self, mark: u32) -> Self {
-        self.load_meta(NFT_META_MARK).compare(NFT_CMP_EQ, &mark.to_ne_bytes())
-    }
-
-    /// `ip daddr ADDRESS/LENGTH` or `ip6 daddr ADDRESS/LENGTH`. The length must be a multiple of 8.
-    pub fn destination(self, address: IpAddr, prefix_length: u8) -> Self {
-        let (family, mut prefix) = encode(address);
-        let bytes = prefix_length / 8;
-        prefix.truncate(bytes.into());
-        let offset = if address.is_ipv4() { 16 } else { 24 };
-        self.load_meta(NFT_META_NFPROTO)
-            .compare(NFT_CMP_EQ, &[family])
-            .load_payload(NFT_PAYLOAD_NETWORK_HEADER, offset, bytes.into())
-            .compare(NFT_CMP_EQ, &prefix)
-    }
-
-    /// `socket transparent 0`
-    pub fn has_ordinary_socket(self) -> Self {
-        let fields = Attributes::new().number(1, NFT_SOCKET_TRANSPARENT).number(2, NFT_REG_1);
-        self.expression("socket", &fields).compare(NFT_CMP_EQ, &[0])
-    }
-
-    /// `tproxy ip to LISTENER` or `tproxy ip6 to LISTENER`
-    pub fn tproxy(self, listener: SocketAddr) -> Self {
-        let (family, address) = encode(listener.ip());
-        let fields = Attributes::new().number(1, family.into()).number(2, NFT_REG_1).number(3, NFT_REG_2);
-        self.load_value(NFT_REG_1, &address)
-            .load_value(NFT_REG_2, &listener.port().to_be_bytes())
-            .expression("tproxy", &fields)
-    }
-
-    /// `log group GROUP queue-threshold 1`
-    pub fn log(self, group: u16) -> Self {
-        self.expression("log", &Attributes::new().bytes(1, &group.to_be_bytes()).bytes(4, &1u16.to_be_bytes()))
-    }
-
-    /// `accept`
-    pub fn accept(self) -> Self {
-        self.verdict(NF_ACCEPT)
-    }
-
-    /// `drop`
-    pub fn discard(self) -> Self {
-        self.verdict(NF_DROP)
-    }
-
-    fn verdict(self, code: u32) -> Self {
-        let verdict = Attributes::new().nested(2, &Attributes::new().number(1, code));
-        self.expression("immediate", &Attributes::new().number(1, NFT_REG_VERDICT).nested(2, &verdict))
-    }
-
-    fn load_value(self, register: u32, value: &[u8]) -> Self {
-        self.expression("immediate", &Attributes::new().number(1, register).data(2, value))
-    }
-
-    fn load_meta(self, key: u32) -> Self {
-        self.expression("meta", &Attributes::new().number(1, NFT_REG_1).number(2, key))
-    }
-
-    fn load_payload(self, header: u32, offset: u32, length: u32) -> Self {
-        let fields = Attributes::new().number(1, NFT_REG_1).number(2, header).number(3, offset).number(4, length);
-        self.expression("payload", &fields)
-    }
-
-    fn store_in_tcp_header(self, offset: u8, length: u32) -> Self {
-        let fields = Attributes::new()
-            .number(2, NFT_PAYLOAD_TRANSPORT_HEADER)
-            .number(3, offset.into())
-            .number(4, length)
-            .number(5, NFT_REG_1)
-            .number(6, NFT_PAYLOAD_CSUM_INET)
-            .number(7, TCP_CHECKSUM_OFFSET);
-        self.expression("payload", &fields)
-    }
-
-    fn bitwise(self, length: u32, mask: &[u8], xor: &[u8]) -> Self {
-        let fields =
-            Attributes::new().number(1, NFT_REG_1).number(2, NFT_REG_1).number(3, length).data(4, mask).data(5, xor);
-        self.expression("bitwise", &fields)
-    }
-
-    fn compare(self, operator: u32, value: &[u8]) -> Self {
-        self.expression("cmp", &Attributes::new().number(1, NFT_REG_1).number(2, operator).data(3, value))
-    }
-
-    fn expression(mut self, name: &str, fields: &Attributes) -> Self {
-        self.0.push(Attributes::new().text(1, name).nested(2, fields));
-        self
-    }
-}
 
 /// The only chain of a table.
 #[derive(Clone, Copy)]
@@ -203,38 +30,30 @@ impl Chain {
         Self { table, name, hook: NF_INET_POST_ROUTING }
     }
 
-    fn creation(self, rules: Vec<Rule>) -> Vec<(u16, Attributes)> {
-        let hook = Attributes::new().number(1, self.hook).number(2, NF_IP_PRI_MANGLE.cast_unsigned());
-        let chain = self.table().text(3, self.name).nested(4, &hook).text(7, "filter");
-        let mut changes = vec![(NFT_MSG_NEWTABLE, self.table()), (NFT_MSG_NEWCHAIN, chain)];
-        for Rule(expressions) in rules {
-            changes.push((NFT_MSG_NEWRULE, self.table().text(2, self.name).list(4, expressions)));
-        }
-        changes
+    fn create(self, mut transaction: Transaction, rules: Vec<Rule>) -> io::Result<()> {
+        transaction.add_table();
+        transaction.add_chain(self.hook, self.name, "filter", NF_IP_PRI_MANGLE, rules);
+        transaction.commit()
     }
 
-    /// The table is created first, because deleting a missing table is an error.
-    fn deletion(self) -> Vec<(u16, Attributes)> {
-        vec![(NFT_MSG_NEWTABLE, self.table()), (NFT_MSG_DELTABLE, self.table())]
-    }
-
-    /// Returns the name of the table, which is the first attribute of each kind of message.
-    fn table(self) -> Attributes {
-        Attributes::new().text(1, self.table)
+    fn deletion(self) -> Transaction {
+        let mut transaction = Transaction::new(self.table);
+        transaction.delete_table();
+        transaction
     }
 }
 
 /// Creates a chain in the network namespace of the calling thread.
 pub fn install(chain: Chain, rules: Vec<Rule>) -> io::Result<()> {
-    netlink::change_nftables(chain.creation(rules))
+    chain.create(Transaction::new(chain.table), rules)
 }
 
 /// As [`install`], but deletes an earlier table of that name in the same step.
 pub(crate) fn replace(chain: Chain, rules: Vec<Rule>) -> io::Result<()> {
-    netlink::change_nftables([chain.deletion(), chain.creation(rules)].concat())
+    chain.create(chain.deletion(), rules)
 }
 
 /// Deletes the table of a chain, if it exists.
 pub(crate) fn remove(chain: Chain) -> io::Result<()> {
-    netlink::change_nftables(chain.deletion())
+    chain.deletion().commit()
 }
