@@ -8,7 +8,6 @@ mod resources;
 use std::collections::BTreeMap;
 
 use isthmus_access::{
-    json::{list_at, text_at},
     node_agents::has_gate,
     pods::{sidecar, sidecar_image},
 };
@@ -17,10 +16,12 @@ use isthmus_inject::{
     names::{CAPTURE_CONTAINER, WAIT_CONTAINER},
 };
 use isthmus_output::list::join_some;
+use k8s_openapi::api::core::v1::Container;
 use serde_json::{Value, json};
 
 use super::{
     finding::{Finding, Severity},
+    objects::{label_of, list, read, read_all, spec_of},
     scope::{ScopedNamespace, by_namespace},
     test_pod::{self, Outcome},
 };
@@ -48,8 +49,8 @@ pub fn findings(admission: &Admission, namespaces: &[ScopedNamespace<'_>], value
     let mut findings = vec![];
     for namespace in &meshed {
         let limits = resources::Limits {
-            quotas: quotas.get(namespace.name).map_or(&[], Vec::as_slice),
-            ranges: limit_ranges.get(namespace.name).map_or(&[], Vec::as_slice),
+            quotas: read_all(quotas.get(namespace.name).into_iter().flatten().copied()),
+            ranges: read_all(limit_ranges.get(namespace.name).into_iter().flatten().copied()),
         };
         findings.extend(namespace_findings(namespace, &limits, admission.tests.get(namespace.name), &injected.pod));
     }
@@ -63,22 +64,22 @@ pub fn findings(admission: &Admission, namespaces: &[ScopedNamespace<'_>], value
 
 fn namespace_findings(
     namespace: &ScopedNamespace<'_>,
-    limits: &resources::Limits<'_>,
+    limits: &resources::Limits,
     test: Option<&Outcome>,
     expected: &Value,
 ) -> Vec<Finding> {
     let pod = if let Some(Outcome::Injected(pod)) = test { pod } else { expected };
-    let Some(sidecar) = sidecar(pod) else { return vec![] };
+    let Some(sidecar) = sidecar(pod).map(read) else { return vec![] };
     let refusal = if let Some(Outcome::Refused(reason)) = test { reason.as_str() } else { "" };
     let mut findings = vec![];
     let mut violates_pod_security = false;
     if !matches!(test, Some(Outcome::Injected(_))) {
         findings.extend(pod_security_finding(namespace, pod, refusal));
         violates_pod_security = !findings.is_empty();
-        findings.extend(limits.violations(namespace.name, sidecar));
+        findings.extend(limits.violations(namespace.name, &sidecar));
     }
     let waiting = namespace.meshed_pods.iter().filter(|pod| sidecar_image(pod).is_none()).count();
-    let shortages = limits.shortages(namespace.name, sidecar, waiting);
+    let shortages = limits.shortages(namespace.name, &sidecar, waiting);
     let is_explained = violates_pod_security
         || findings.iter().any(|finding| finding.severity == Severity::Error)
         || (refusal.contains("exceeded quota") && !shortages.is_empty());
@@ -95,10 +96,13 @@ fn namespace_findings(
 
 fn pod_security_finding(namespace: &ScopedNamespace<'_>, pod: &Value, refusal: &str) -> Option<Finding> {
     let name = namespace.name;
-    let level = text_at(namespace.object, "/metadata/labels/pod-security.kubernetes.io~1enforce");
-    let needs_privileges = |container: &Value| !list_at(container, "/securityContext/capabilities/add").is_empty();
+    let level = label_of(namespace.object, "pod-security.kubernetes.io/enforce");
+    let needs_privileges = |container: &Container| {
+        let capabilities = container.security_context.as_ref().and_then(|context| context.capabilities.as_ref());
+        capabilities.is_some_and(|capabilities| !list(&capabilities.add).is_empty())
+    };
     // With capture by the node agent there is no such container, and a refusal has another cause.
-    let privileged = list_at(pod, "/spec/initContainers").iter().find(|container| needs_privileges(container))?;
+    let privileged = spec_of(pod).init_containers?.into_iter().find(needs_privileges)?;
     let standard = match level {
         "baseline" | "restricted" => format!("its Pod Security Standard {level}"),
         "" if refusal.contains("violates PodSecurity") => "the cluster's default Pod Security Standard".into(),
@@ -106,7 +110,7 @@ fn pod_security_finding(namespace: &ScopedNamespace<'_>, pod: &Value, refusal: &
     };
     let subject = format!("Pod Security in {name}");
     let message = format!("{standard} refuses pods with a sidecar, because traffic capture needs NET_ADMIN");
-    let is_transparent = list_at(privileged, "/args").iter().any(|argument| text_at(argument, "").ends_with("TPROXY"));
+    let is_transparent = list(&privileged.args).iter().any(|argument| argument.ends_with("TPROXY"));
     // The node agent does not capture in that mode, in which the sidecar needs the capability too.
     let mode = if is_transparent { "use the interception mode REDIRECT in place of TPROXY, and " } else { "" };
     let remedy = format!(

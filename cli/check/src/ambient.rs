@@ -36,7 +36,10 @@ use self::{
     enrolment::{Enrolment, NodeRows},
     nodes::Nodes,
 };
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{name_of, namespace_of},
+};
 
 const SUBJECT: &str = "Ambient pods";
 /// The most findings about different causes. One more counts the pods that they leave out.
@@ -61,13 +64,13 @@ pub struct Ambient<'a> {
 impl<'a> Ambient<'a> {
     /// `pods` are those of all namespaces, and `proxies` is control's `/api/proxies`.
     pub fn new(values: &Values, namespaces: &'a [Value], pods: &'a [Value], proxies: Option<&'a Value>) -> Self {
-        let namespaces: BTreeMap<_, _> = namespaces.iter().map(|it| (text_at(it, "/metadata/name"), it)).collect();
+        let namespaces: BTreeMap<_, _> = namespaces.iter().map(|it| (name_of(it), it)).collect();
         let decider = Decider::new(values);
         let mut ambient = vec![];
         let mut declined = vec![];
         let mut mistakes = vec![];
         for pod in pods.iter().filter(|pod| !has_ended(pod) && !is_deleted(pod)) {
-            let Some(namespace) = namespaces.get(text_at(pod, "/metadata/namespace")) else { continue };
+            let Some(namespace) = namespaces.get(namespace_of(pod)) else { continue };
             match decider.membership(namespace, pod) {
                 Membership::Ambient => {
                     ambient.push(pod);
@@ -98,7 +101,7 @@ impl<'a> Ambient<'a> {
 
     /// Returns whether control has a pod as enrolled. `None` if control did not answer.
     fn is_registered(&self, pod: &Value) -> Option<bool> {
-        let name = format!("{}.{}", text_at(pod, "/metadata/name"), text_at(pod, "/metadata/namespace"));
+        let name = format!("{}.{}", name_of(pod), namespace_of(pod));
         Some(self.registered.as_ref()?.contains(name.as_str()))
     }
 

@@ -4,10 +4,13 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use chrono::DateTime;
-use isthmus_access::json::text_at;
+use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{name_of, read},
+};
 
 /// A smaller difference in seconds is harmless. The `Date` header has whole seconds only.
 const TOLERANCE: i64 = 5;
@@ -73,8 +76,8 @@ fn describe_offset(ahead: i64) -> String {
 /// Checks the clock of a node, by the time at which it last renewed its Lease.
 fn node_finding(lease: &Value, server: i64) -> Option<Finding> {
     const REMEDY: &str = "synchronize the node's clock with NTP";
-    let renewed = DateTime::parse_from_rfc3339(text_at(lease, "/spec/renewTime")).ok()?.timestamp();
-    let subject = format!("Clock of node {}", text_at(lease, "/metadata/name"));
+    let renewed = read::<Lease>(lease).spec?.renew_time?.0.as_second();
+    let subject = format!("Clock of node {}", name_of(lease));
     let ahead = renewed - server;
     match ahead {
         MAX_AHEAD.. => Some(Finding::error(subject, describe_offset(ahead)).remedy(REMEDY)),

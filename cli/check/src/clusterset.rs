@@ -16,7 +16,10 @@ use isthmus_output::list::join_some;
 use serde_json::Value;
 
 use self::node_cache::Route;
-use super::finding::{Finding, Severity};
+use super::{
+    finding::{Finding, Severity},
+    objects::name_of,
+};
 
 const SUBJECT: &str = "Cluster DNS";
 const DNS_PORT: u16 = 53;
@@ -191,14 +194,12 @@ fn source_finding(source: &Source, address: IpAddr) -> Finding {
 
 /// Sidecars do not capture UDP, so all pods need the cluster proxy to call such a port.
 fn udp_finding(imports: &[Value], system: &SystemObjects) -> Option<Finding> {
-    if system.workloads.iter().any(|workload| text_at(workload, "/metadata/name") == "isthmus-cluster-proxy") {
+    if system.workloads.iter().any(|workload| name_of(workload) == "isthmus-cluster-proxy") {
         return None;
     }
     let has_udp =
         |import: &&Value| list_at(import, "/spec/ports").iter().any(|port| text_at(port, "/protocol") == "UDP");
-    let name =
-        |import: &Value| format!("{}/{}", text_at(import, "/metadata/namespace"), text_at(import, "/metadata/name"));
-    let names: Vec<_> = imports.iter().filter(has_udp).map(name).collect();
+    let names: Vec<_> = imports.iter().filter(has_udp).map(full_name).collect();
     let message = format!("it is off, so no pod here reaches the UDP ports of the imports {}", join_some(&names));
     let remedy = "set clusterProxy.enabled=true if pods of this cluster call them";
     (!names.is_empty()).then(|| Finding::warning("Cluster proxy", message).remedy(remedy))

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use futures_util::future::join_all;
 use isthmus_access::{
     injection::injection_values,
-    json::text_at,
+    json::full_name,
     node_agents::is_agent,
     pods::{is_active, is_deleted, sidecar_image},
     target::MeshTarget,
@@ -32,6 +32,10 @@ use isthmus_kubernetes::{
 };
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::{stderr, table::unwrap_list};
+use k8s_openapi::{
+    api::authorization::v1::SelfSubjectAccessReview,
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -46,6 +50,7 @@ use super::{
     istio_objects::IstioObjects,
     mesh_status::{self, MeshStatus},
     node_agent::report::Report,
+    objects::{name_of, read, status_of, text},
     prerequisites::{self, Prerequisites},
     problems, udp_buffers,
     waiting_sidecars::{self, WaitingSidecar},
@@ -265,10 +270,9 @@ async fn collect_prerequisites(collector: &mut Collector<'_>) -> Prerequisites {
 fn mcs_version(prerequisites: &Prerequisites, plural: &str) -> Option<String> {
     let name = format!("{plural}.multicluster.x-k8s.io");
     let mut crds = prerequisites.crds.iter().flatten();
-    let crd = crds.find(|crd| text_at(crd, "/metadata/name") == name)?;
-    let versions = crd.pointer("/spec/versions")?.as_array()?;
-    let served = versions.iter().find(|version| version.get("served") == Some(&Value::Bool(true)))?;
-    Some(format!("multicluster.x-k8s.io/{}", text_at(served, "/name")))
+    let crd = crds.find(|crd| name_of(crd) == name)?;
+    let served = read::<CustomResourceDefinition>(crd).spec.versions.into_iter().find(|version| version.served)?;
+    Some(format!("multicluster.x-k8s.io/{}", served.name))
 }
 
 /// Returns the permissions that an installation needs and the user does not have.
@@ -310,7 +314,7 @@ async fn is_allowed(
     });
     let response =
         objects.create(&review, &document, false).await.context("the API server does not report your permissions")?;
-    Ok(response.pointer("/status/allowed").and_then(Value::as_bool) == Some(true))
+    Ok(read::<SelfSubjectAccessReview>(&response).status.is_some_and(|status| status.allowed))
 }
 
 async fn collect_installed(
@@ -322,7 +326,7 @@ async fn collect_installed(
     node_agents: &BTreeMap<String, Report>,
 ) -> InstalledMesh {
     let system = collector.ok_or_record("Workloads", cluster.system_objects().await).unwrap_or_default();
-    let is_injection = |webhook: &&Value| text_at(webhook, "/metadata/name") == "isthmus-injection";
+    let is_injection = |webhook: &&Value| name_of(webhook) == "isthmus-injection";
     let mut webhooks: Vec<_> = prerequisites.webhooks.iter().flatten().filter(is_injection).cloned().collect();
     let (version, kind) = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
     webhooks.extend(collector.list(version, kind, None, PART_OF_SELECTOR).await.unwrap_or_default());
@@ -332,10 +336,7 @@ async fn collect_installed(
     let status = mesh_status_when_connected(target, collector, &system).await;
     InstalledMesh {
         certificates: collect_certificates(target, collector, &system, &pods, node_agents).await,
-        roots: maps
-            .into_iter()
-            .filter(|map| text_at(map, "/metadata/name") == roots_configmap::CONFIGMAP_NAME)
-            .collect(),
+        roots: maps.into_iter().filter(|map| name_of(map) == roots_configmap::CONFIGMAP_NAME).collect(),
         waiting_sidecars: waiting_sidecars::find(collector.objects, &pods).await,
         pods,
         exposure: collect_exposure(collector, prerequisites, &status).await,
@@ -350,9 +351,9 @@ async fn collect_installed(
 }
 
 async fn smallest_udp_buffer(target: &MeshTarget, system: &SystemObjects) -> Option<u64> {
-    let running = system.pods.iter().filter(|pod| text_at(pod, "/status/phase") == "Running");
+    let running = system.pods.iter().filter(|pod| text(&status_of(pod).phase) == "Running");
     let mut sizes = vec![];
-    for pod in running.filter(|pod| text_at(pod, "/metadata/name").starts_with("isthmus-gateway")) {
+    for pod in running.filter(|pod| name_of(pod).starts_with("isthmus-gateway")) {
         if let Ok(address) = target.pod_admin_address(pod).await {
             sizes.extend(udp_buffers::smallest(address).await);
         }
@@ -395,7 +396,7 @@ async fn collect_certificates(
     let mut certificates: Vec<_> = node_agents.values().map(of_agent).collect();
     let own = system.pods.iter().filter(is_running).filter(|pod| !is_agent(pod));
     for pod in own.chain(injected.iter().copied().take(MAX_SIDECARS)) {
-        let name = format!("{}/{}", text_at(pod, "/metadata/namespace"), text_at(pod, "/metadata/name"));
+        let name = full_name(pod);
         let rows = match target.pod_admin_address(pod).await {
             Ok(address) => admin::get_json(address, "/certificates").await.ok(),
             Err(_) => None,

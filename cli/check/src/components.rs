@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use isthmus_access::{
     injection::injection_values,
-    json::{list_at, text_at},
     node_agents::{DAEMON_SET, has_gate, is_agent},
     pods::is_deleted,
 };
@@ -20,6 +19,7 @@ use serde_json::json;
 use super::{
     collect::InstalledMesh,
     finding::{Finding, Severity},
+    objects::{data_of, first_image, label_of, name_of, namespace_of},
     test_pod,
 };
 
@@ -29,7 +29,7 @@ const WORKLOADS: [&str; 3] = ["isthmus-control", "isthmus-federation", "isthmus-
 const OPTIONAL_WORKLOADS: [&str; 3] = ["isthmus-ingress", "isthmus-egress", "isthmus-cluster-proxy"];
 
 pub fn findings(installed: &InstalledMesh) -> Vec<Finding> {
-    let workloads = installed.system.workloads.iter().map(|workload| text_at(workload, "/metadata/name"));
+    let workloads = installed.system.workloads.iter().map(name_of);
     let optional = workloads.filter(|name| OPTIONAL_WORKLOADS.contains(name));
     let names = WORKLOADS.into_iter().chain(optional);
     let mut all: Vec<_> = names.map(|name| workload_finding(name, &installed.system)).collect();
@@ -40,7 +40,7 @@ pub fn findings(installed: &InstalledMesh) -> Vec<Finding> {
 
 /// Checks the DaemonSet of the node agents, if it exists or if new pods would wait for it.
 fn node_agent_finding(installed: &InstalledMesh) -> Option<Finding> {
-    if !installed.system.workloads.iter().any(|workload| text_at(workload, "/metadata/name") == DAEMON_SET) {
+    if !installed.system.workloads.iter().any(|workload| name_of(workload) == DAEMON_SET) {
         let values = injection_values(&installed.config_map).ok()?;
         if values.ambient.as_ref().is_some_and(|ambient| ambient.enabled) {
             let finding = Finding::error(DAEMON_SET, "it does not exist, but ambient.enabled needs its proxies");
@@ -52,8 +52,8 @@ fn node_agent_finding(installed: &InstalledMesh) -> Option<Finding> {
                 .remedy("run `isthmus upgrade` or `helm upgrade` with node.enabled=true")
         });
     }
-    let system = installed.namespaces.iter().find(|it| text_at(it, "/metadata/name") == SYSTEM_NAMESPACE);
-    let level = system.map_or("", |it| text_at(it, "/metadata/labels/pod-security.kubernetes.io~1enforce"));
+    let system = installed.namespaces.iter().find(|it| name_of(it) == SYSTEM_NAMESPACE);
+    let level = system.map_or("", |it| label_of(it, "pod-security.kubernetes.io/enforce"));
     let finding = workload_finding(DAEMON_SET, &installed.system);
     if !["baseline", "restricted"].contains(&level) {
         return Some(finding);
@@ -68,16 +68,16 @@ fn node_agent_finding(installed: &InstalledMesh) -> Option<Finding> {
 }
 
 fn workload_finding(name: &str, system: &SystemObjects) -> Finding {
-    let Some(workload) = system.workloads.iter().find(|workload| text_at(workload, "/metadata/name") == name) else {
+    let Some(workload) = system.workloads.iter().find(|workload| name_of(workload) == name) else {
         return Finding::error(name, "it does not exist")
             .remedy("run `isthmus upgrade` or `helm upgrade` to restore it");
     };
     match rollout::unready_reason(workload, system) {
         None => Finding::ok(kind_and_name(workload), "all replicas are ready"),
         Some(reason) => {
-            let namespace = text_at(workload, "/metadata/namespace");
+            let namespace = namespace_of(workload);
             let component = name.trim_start_matches("isthmus-");
-            let is_own = |pod: &&_| text_at(pod, "/metadata/labels/app.kubernetes.io~1component") == component;
+            let is_own = |pod: &&_| label_of(pod, "app.kubernetes.io/component") == component;
             let describe =
                 || format!("see `kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}`");
             let remedy = system.pods.iter().filter(is_own).find_map(crate::image_pull::remedy).unwrap_or_else(describe);
@@ -89,15 +89,15 @@ fn workload_finding(name: &str, system: &SystemObjects) -> Finding {
 /// Checks that this command, the mesh's own pods and new sidecars are of the same release.
 fn version_findings(installed: &InstalledMesh) -> Vec<Finding> {
     const SUBJECT: &str = "Release";
-    let installed_version = text_at(&installed.config_map, "/metadata/labels/app.kubernetes.io~1version");
-    let sidecar_image = text_at(&installed.config_map, "/data/image");
+    let installed_version = label_of(&installed.config_map, "app.kubernetes.io/version");
+    let sidecar_image = data_of(&installed.config_map, "image");
     // There is an agent on every node, so one finding stands for all pods of an image.
-    let mut others = BTreeMap::<&str, Vec<&str>>::new();
+    let mut others = BTreeMap::<String, Vec<&str>>::new();
     // An old generation keeps its image until it ends. The check of ambient pods names it.
     for pod in installed.system.pods.iter().filter(|pod| !(is_agent(pod) && is_deleted(pod))) {
-        let image = list_at(pod, "/spec/containers").first().map_or("", |container| text_at(container, "/image"));
+        let image = first_image(pod);
         if image != sidecar_image {
-            others.entry(image).or_default().push(text_at(pod, "/metadata/name"));
+            others.entry(image).or_default().push(name_of(pod));
         }
     }
     let mut findings = vec![];

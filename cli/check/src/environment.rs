@@ -1,12 +1,12 @@
 //! Pure: checks what pods with a sidecar meet in their namespaces and in the network, before and after the installation.
 
-use isthmus_access::json::text_at;
 use serde_json::Value;
 
 use super::{
     admission::{self, Admission},
     finding::{Finding, Severity},
     network_policies::{self, Network},
+    objects::namespace_of,
     platform,
     prerequisites::Prerequisites,
     scope::{self, Injector},
@@ -41,7 +41,7 @@ pub fn findings(environment: &Environment, prerequisites: &Prerequisites) -> Vec
         exports: &environment.exports,
     };
     findings.extend(network_policies::findings(network, &namespaces));
-    let may_select_proxies = |policy: &&Value| match text_at(policy, "/metadata/namespace") {
+    let may_select_proxies = |policy: &&Value| match namespace_of(policy) {
         "" => true,
         name => namespaces
             .iter()

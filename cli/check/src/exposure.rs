@@ -3,13 +3,20 @@
 
 use std::time::Duration;
 
-use isthmus_access::json::{list_at, text_at};
+use isthmus_access::json::list_at;
 use isthmus_install::{cloud::Cloud, rollout::kind_and_name};
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
+use k8s_openapi::{
+    api::core::v1::{Event, LoadBalancerIngress, Service},
+    jiff::Timestamp,
+};
 use serde_json::Value;
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{label_of, list, namespace_of, read, read_all, text, uid_of},
+};
 
 /// The time for a name to be resolved and for a connection to be established.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,9 +49,9 @@ pub struct Attempt {
 
 /// Returns true for a Service of the gateways that has the type LoadBalancer.
 pub fn is_load_balancer(service: &Value) -> bool {
-    text_at(service, "/metadata/namespace") == SYSTEM_NAMESPACE
-        && text_at(service, "/metadata/labels/app.kubernetes.io~1component") == "gateway"
-        && text_at(service, "/spec/type") == "LoadBalancer"
+    namespace_of(service) == SYSTEM_NAMESPACE
+        && label_of(service, "app.kubernetes.io/component") == "gateway"
+        && read::<Service>(service).spec.is_some_and(|spec| text(&spec.type_) == "LoadBalancer")
 }
 
 /// Returns the TCP addresses of the local cluster, from control's list of clusters.
@@ -76,15 +83,13 @@ pub fn findings(exposure: &Exposure, cloud: Option<Cloud>) -> Vec<Finding> {
 /// Checks a load balancer. `None`: the findings about its advertised addresses say all.
 fn service_finding(service: &Value, exposure: &Exposure, cloud: Option<Cloud>) -> Option<Finding> {
     let subject = kind_and_name(service);
-    let host = |point: &Value| {
-        [text_at(point, "/ip"), text_at(point, "/hostname")]
-            .into_iter()
-            .find(|host| !host.is_empty())
-            .map(str::to_owned)
-    };
-    let hosts: Vec<_> = list_at(service, "/status/loadBalancer/ingress").iter().filter_map(host).collect();
     let warnings = warnings(service, &exposure.events);
-    let protocols: Vec<_> = list_at(service, "/spec/ports").iter().map(|port| text_at(port, "/protocol")).collect();
+    let Service { spec, status, .. } = read(service);
+    let host =
+        |point: LoadBalancerIngress| [point.ip, point.hostname].into_iter().flatten().find(|host| !host.is_empty());
+    let points = status.and_then(|status| status.load_balancer?.ingress);
+    let hosts: Vec<_> = points.into_iter().flatten().filter_map(host).collect();
+    let protocols: Vec<_> = spec.iter().flat_map(|spec| list(&spec.ports)).map(|port| text(&port.protocol)).collect();
     let remedy = match (protocols.contains(&"UDP") && protocols.contains(&"TCP"), cloud) {
         (true, Some(cloud)) => format!("{}: {}", cloud.limitation(), cloud.remedy()),
         (true, None) => "if the load balancer does not carry UDP and TCP on one port, set gateway.exposure to \
@@ -110,23 +115,20 @@ fn service_finding(service: &Value, exposure: &Exposure, cloud: Option<Cloud>) -
 
 /// Returns the warnings about a Service since its controller last reported success, the latest first.
 fn warnings(service: &Value, events: &[Value]) -> Vec<String> {
-    let uid = text_at(service, "/metadata/uid");
-    let mut events: Vec<_> = events.iter().filter(|event| text_at(event, "/involvedObject/uid") == uid).collect();
+    let mut events: Vec<Event> = read_all(events);
+    events.retain(|event| text(&event.involved_object.uid) == uid_of(service));
     events.sort_by_key(|event| std::cmp::Reverse(last_seen(event)));
-    let current = events.into_iter().take_while(|event| !SUCCESS_REASONS.contains(&text_at(event, "/reason")));
-    let text = |event: &Value| {
-        format!("{}: {}", text_at(event, "/reason"), text_at(event, "/message")).replace(char::is_control, " ")
-    };
-    current.filter(|event| text_at(event, "/type") == "Warning").take(MAX_WARNINGS).map(text).collect()
+    let current = events.iter().take_while(|event| !SUCCESS_REASONS.contains(&text(&event.reason)));
+    let describe =
+        |event: &Event| format!("{}: {}", text(&event.reason), text(&event.message)).replace(char::is_control, " ");
+    current.filter(|event| text(&event.type_) == "Warning").take(MAX_WARNINGS).map(describe).collect()
 }
 
-/// Returns when an Event last occurred. Its field depends on the API that wrote it; times in UTC sort as text.
-fn last_seen(event: &Value) -> &str {
-    ["/lastTimestamp", "/eventTime", "/series/lastObservedTime"]
-        .map(|field| text_at(event, field))
-        .into_iter()
-        .max()
-        .unwrap_or_default()
+/// Returns when an Event last occurred. Its field depends on the API that wrote it.
+fn last_seen(event: &Event) -> Option<Timestamp> {
+    let of_series = event.series.iter().flat_map(|series| &series.last_observed_time);
+    let precise = of_series.chain(&event.event_time).map(|time| time.0);
+    precise.chain(event.last_timestamp.iter().map(|time| time.0)).max()
 }
 
 fn attempt_finding(Attempt { address, error }: &Attempt, cloud: Option<Cloud>) -> Finding {

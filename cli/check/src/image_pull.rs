@@ -1,24 +1,22 @@
 //! Pure: the remedy for a pod whose image cannot be pulled. Its container has never started, so there is no log to read.
 
-use isthmus_access::json::{list_at, text_at};
 use isthmus_output::list::join_some;
 use serde_json::Value;
 
+use crate::objects::{container_statuses, namespace_of, spec_of, waiting_reason};
+
 /// Returns `None` unless a container of the pod waits for its image.
 pub fn remedy(pod: &Value) -> Option<String> {
-    let mut statuses =
-        list_at(pod, "/status/initContainerStatuses").iter().chain(list_at(pod, "/status/containerStatuses"));
     // The kubelet has several such reasons: ErrImagePull, ImagePullBackOff, InvalidImageName and others.
-    let waiting = statuses.find(|status| text_at(status, "/state/waiting/reason").contains("Image"))?;
-    let namespace = text_at(pod, "/metadata/namespace");
-    let secrets: Vec<_> =
-        list_at(pod, "/spec/imagePullSecrets").iter().map(|secret| text_at(secret, "/name").to_owned()).collect();
+    let waiting = container_statuses(pod).into_iter().find(|status| waiting_reason(status).contains("Image"))?;
+    let namespace = namespace_of(pod);
+    let secrets: Vec<_> = spec_of(pod).image_pull_secrets.into_iter().flatten().map(|secret| secret.name).collect();
     let login = if secrets.is_empty() {
         format!("create a pull Secret in {namespace}, name it in image.pullSecrets, and recreate the pod")
     } else {
         format!("the pull Secret {} must exist in {namespace}, with a valid password", join_some(&secrets))
     };
-    Some(format!("check that the node can pull {}; for a private registry, {login}", text_at(waiting, "/image")))
+    Some(format!("check that the node can pull {}; for a private registry, {login}", waiting.image))
 }
 
 #[cfg(test)]

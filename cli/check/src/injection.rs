@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_access::{
     injection::injection_values,
-    json::{list_at, text_at},
-    pods::{has_ended, is_edge_proxy, sidecar_image},
+    pods::{has_ended, is_deleted, is_edge_proxy, sidecar_image},
 };
 use isthmus_install::rollout::SystemObjects;
 use isthmus_mesh::ports;
+use k8s_openapi::api::apps::v1::Deployment;
 use serde_json::Value;
 
 use super::{
     collect::InstalledMesh,
     environment::Environment,
     finding::Finding,
+    objects::{list, name_of, namespace_of, read, text},
     scope::{self, Injector, ScopedNamespace},
     test_pod::Outcome,
 };
@@ -37,24 +38,22 @@ pub fn findings(installed: &InstalledMesh, environment: &Environment) -> Vec<Fin
 /// Returns the names of the pods whose proxies have to be connected, as control uses them: `name.namespace`. The proxy
 /// of a pod that has ended or is being deleted has left for good.
 pub fn pod_names(pods: &[Value]) -> BTreeSet<String> {
-    let name = |pod: &Value| format!("{}.{}", text_at(pod, "/metadata/name"), text_at(pod, "/metadata/namespace"));
-    pods.iter()
-        .filter(|pod| !has_ended(pod) && pod.pointer("/metadata/deletionTimestamp").is_none())
-        .map(name)
-        .collect()
+    let name = |pod: &Value| format!("{}.{}", name_of(pod), namespace_of(pod));
+    pods.iter().filter(|pod| !has_ended(pod) && !is_deleted(pod)).map(name).collect()
 }
 
 /// Returns the port of control's pods at which the API server calls the webhooks.
-fn webhook_port(system: &SystemObjects) -> u64 {
-    let mut ports = system.workloads.iter().flat_map(|it| list_at(it, "/spec/template/spec/containers/0/ports"));
-    let port = ports.find(|port| text_at(port, "/name") == "https-webhook");
-    port.and_then(|port| port.get("containerPort")?.as_u64()).unwrap_or(ports::WEBHOOKS.into())
+fn webhook_port(system: &SystemObjects) -> i32 {
+    let control = system.workloads.iter().find(|workload| name_of(workload) == "isthmus-control");
+    let pod = control.and_then(|control| read::<Deployment>(control).spec?.template.spec).unwrap_or_default();
+    let mut ports = pod.containers.iter().flat_map(|container| list(&container.ports));
+    ports.find(|port| text(&port.name) == "https-webhook").map_or(ports::WEBHOOKS.into(), |port| port.container_port)
 }
 
 fn webhook_finding(
     tests: &BTreeMap<String, Outcome>,
     namespaces: &[ScopedNamespace<'_>],
-    port: u64,
+    port: i32,
 ) -> Option<Finding> {
     const SUBJECT: &str = "Injection";
     let remedy = || {
@@ -89,18 +88,19 @@ fn sidecar_findings(namespaces: &[ScopedNamespace<'_>], injector: &Injector) -> 
     let image = injector.values.image.as_str();
     let mut findings = vec![];
     let mut current = 0;
+    let selection = injector.selection();
     for namespace in namespaces {
         // An ambient pod is in the mesh, even if its replacement will get a sidecar.
-        let ambient: BTreeSet<_> = namespace.ambient_pods.iter().map(|pod| text_at(pod, "/metadata/name")).collect();
+        let ambient: BTreeSet<_> = namespace.ambient_pods.iter().map(|pod| name_of(pod)).collect();
         let mut missing = vec![];
         let mut outdated = vec![];
         for pod in &namespace.pods {
             match sidecar_image(pod) {
                 Some(found) if found == image => current += 1,
-                Some(_) => outdated.push(text_at(pod, "/metadata/name")),
-                None if ambient.contains(text_at(pod, "/metadata/name")) => {}
-                None if !is_edge_proxy(pod) && injector.selects(namespace.object, pod) => {
-                    missing.push(text_at(pod, "/metadata/name"));
+                Some(_) => outdated.push(name_of(pod)),
+                None if ambient.contains(name_of(pod)) => {}
+                None if !is_edge_proxy(pod) && selection.selects(namespace.object, pod) => {
+                    missing.push(name_of(pod));
                 }
                 None => {}
             }

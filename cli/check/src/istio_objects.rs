@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use isthmus_config::{compile::root_changes::RootChange, resource::istio::metadata_keys::consequence_for_node};
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{finding::Finding, objects::labels_of};
 
 /// What was found among the objects of a cluster.
 #[derive(Debug, Default)]
@@ -29,10 +29,9 @@ pub fn findings(objects: &IstioObjects, nodes: &[Value]) -> Vec<Finding> {
         let remedy = "replace it, or leave its workloads with Istio";
         findings.push(Finding::warning("Unsupported kind", format!("{object}: {reason}")).remedy(remedy));
     }
-    let labels = nodes.iter().filter_map(|node| node.pointer("/metadata/labels")?.as_object());
-    for label in labels.flat_map(|labels| labels.keys()).collect::<BTreeSet<_>>() {
+    for label in nodes.iter().flat_map(|node| labels_of(node).into_keys()).collect::<BTreeSet<_>>() {
         let warning = |reason| Finding::warning("Labels of nodes", format!("{label}: {reason}"));
-        findings.extend(consequence_for_node(label).map(warning));
+        findings.extend(consequence_for_node(&label).map(warning));
     }
     findings
 }

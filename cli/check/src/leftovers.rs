@@ -2,19 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use isthmus_access::{
-    json::text_at,
-    pods::{is_deleted, node_of},
-};
+use isthmus_access::pods::{is_deleted, node_of};
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
+use k8s_openapi::api::{admissionregistration::v1::MutatingWebhookConfiguration, core::v1::Event};
 use serde_json::Value;
 
-use crate::finding::{Finding, shorten};
+use crate::{
+    finding::{Finding, shorten},
+    objects::{name_of, read, read_all, spec_of, status_of, text, uid_of},
+};
 
 /// Reports that the mesh's namespace is being deleted.
 pub fn namespace_finding(namespaces: &[Value]) -> Option<Finding> {
-    namespaces.iter().find(|it| text_at(it, "/metadata/name") == SYSTEM_NAMESPACE && is_deleted(it))?;
+    namespaces.iter().find(|it| name_of(it) == SYSTEM_NAMESPACE && is_deleted(it))?;
     let message = format!("the namespace {SYSTEM_NAMESPACE} is being deleted, which removes the mesh");
     Some(
         Finding::error("Mesh", message).remedy("run `isthmus uninstall` to finish that; then you can install it again"),
@@ -23,7 +24,8 @@ pub fn namespace_finding(namespaces: &[Value]) -> Option<Finding> {
 
 /// Reports the injection webhook of a mesh that is not installed.
 pub fn webhook_finding(webhooks: &[Value]) -> Option<Finding> {
-    webhooks.iter().find(|it| text_at(it, "/metadata/name") == "isthmus-injection")?.pointer("/webhooks/0")?;
+    let injection = webhooks.iter().find(|it| name_of(it) == "isthmus-injection")?;
+    read::<MutatingWebhookConfiguration>(injection).webhooks?.first()?;
     let message =
         format!("its webhook has outlasted what was in {SYSTEM_NAMESPACE}, and refuses the pods that it selects");
     Some(Finding::error("Mesh", message).remedy("run `isthmus uninstall`, or install the mesh again"))
@@ -31,20 +33,21 @@ pub fn webhook_finding(webhooks: &[Value]) -> Option<Finding> {
 
 /// Returns true for a pod that is on a node, and has no network yet.
 pub fn lacks_sandbox(pod: &Value) -> bool {
-    text_at(pod, "/status/phase") == "Pending"
-        && !text_at(pod, "/spec/nodeName").is_empty()
-        && text_at(pod, "/status/podIP").is_empty()
+    let status = status_of(pod);
+    text(&status.phase) == "Pending" && text(&status.pod_ip).is_empty() && !text(&spec_of(pod).node_name).is_empty()
 }
 
 /// Reports the nodes on which the plugin has failed a pod that still waits.
 pub fn plugin_finding(pods: &[Value], events: &[Value]) -> Option<Finding> {
-    let failures = events.iter().filter(|event| text_at(event, "/reason") == "FailedCreatePodSandBox");
-    let ours: Vec<_> = failures.filter(|event| text_at(event, "/message").contains("isthmus-cni")).collect();
-    let uids: BTreeSet<_> = ours.iter().map(|event| text_at(event, "/involvedObject/uid")).collect();
-    let failed = pods.iter().filter(|pod| lacks_sandbox(pod) && uids.contains(text_at(pod, "/metadata/uid")));
+    let mut ours: Vec<Event> = read_all(events);
+    ours.retain(|event| {
+        text(&event.reason) == "FailedCreatePodSandBox" && text(&event.message).contains("isthmus-cni")
+    });
+    let uids: BTreeSet<_> = ours.iter().map(|event| text(&event.involved_object.uid)).collect();
+    let failed = pods.iter().filter(|pod| uids.contains(uid_of(pod)) && lacks_sandbox(pod));
     let nodes = Vec::from_iter(BTreeSet::from_iter(failed.map(node_of)));
-    let text = text_at(ours.last().filter(|_| !nodes.is_empty())?, "/message");
-    let cause = text.split_once("failed (add): ").map_or(text, |(_, cause)| cause);
+    let failure = text(&ours.last().filter(|_| !nodes.is_empty())?.message);
+    let cause = failure.split_once("failed (add): ").map_or(failure, |(_, cause)| cause);
     let message = format!("it keeps pods from starting on {}: {}", join_some(&nodes), shorten(cause));
     Some(Finding::error("CNI plugin", message).remedy(
         "if the runtime does not find it, set cni.enabled=true and cni.binDir to the path that it names; otherwise set \

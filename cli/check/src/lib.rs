@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | `finding` | a finding: subject, severity, message and remedy |
 //! | `collect` | queries the API server, and the mesh through it |
+//! | `objects` | reads objects with the types of `k8s-openapi` |
 //! | `prerequisites` | the Kubernetes cluster: version, permissions, nodes, storage |
 //! | [`clock`] | clocks that differ |
 //! | [`scope`], `selector` | which namespaces and pods are in the mesh |
@@ -63,6 +64,7 @@ mod loopback;
 mod mesh_status;
 pub mod network_policies;
 mod node_agent;
+mod objects;
 mod platform;
 mod ports;
 mod prerequisites;

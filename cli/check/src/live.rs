@@ -22,7 +22,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
 use futures_util::future::{join_all, try_join_all};
-use isthmus_access::{json::text_at, target::MeshTarget};
+use isthmus_access::target::MeshTarget;
 use isthmus_args::CheckArgs;
 use isthmus_install::cluster::KubernetesCluster;
 use isthmus_kubernetes::kubectl::{
@@ -39,6 +39,7 @@ use self::{
 use crate::{
     collect::Facts,
     finding::{Finding, Severity},
+    objects::{name_of, namespace_of},
     waiting_sidecars,
 };
 
@@ -57,7 +58,7 @@ pub async fn findings(target: &MeshTarget, facts: &Facts, args: &CheckArgs) -> R
         return Ok(vec![finding.remedy("install the mesh first, or leave out --live")]);
     };
     let environment = &facts.environment;
-    let namespace = environment.namespaces.iter().find(|it| text_at(it, "/metadata/name") == args.namespace);
+    let namespace = environment.namespaces.iter().find(|it| name_of(it) == args.namespace);
     let namespace = namespace
         .with_context(|| format!("the namespace {} was not found; choose another with --namespace", args.namespace))?;
     let nodes = plan::choose_nodes(facts.prerequisites.nodes.as_deref().unwrap_or_default(), &args.nodes)?;
@@ -67,7 +68,7 @@ pub async fn findings(target: &MeshTarget, facts: &Facts, args: &CheckArgs) -> R
     let plan = Plan {
         namespace: &args.namespace,
         values: &environment.injector.values,
-        limit_ranges: limit_ranges.filter(|it| text_at(it, "/metadata/namespace") == args.namespace).collect(),
+        limit_ranges: limit_ranges.filter(|it| namespace_of(it) == args.namespace).collect(),
         start_timeout: args.timeout,
         expects_zone: installed.clusterset.is_zone_wanted(),
         pods: plan::pods(&run, &environment.injector, namespace, &nodes)?,

@@ -1,13 +1,16 @@
 //! Pure: finds pods whose application sees every caller at a loopback address, which many servers trust.
 
 use isthmus_access::{
-    json::{full_name, list_at, text_at},
+    json::full_name,
     pods::{has_ended, is_edge_proxy},
 };
 use isthmus_mesh::interception::{APPLICATION_SOURCE_V4, CALL_FROM_POD_ADDRESS};
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{annotation_of, list, spec_of, text},
+};
 
 /// Servers whose images let local clients in without a password by default.
 const TRUSTING_SERVERS: [&str; 6] = ["redis", "valkey", "postgres", "mongo", "rabbitmq", "clickhouse"];
@@ -26,15 +29,15 @@ pub fn finding(pods: &[Value]) -> Option<Finding> {
 }
 
 fn sees_loopback(pod: &Value) -> bool {
-    let mut variables = list_at(pod, "/spec/initContainers").iter().flat_map(|container| list_at(container, "/env"));
-    let is_redirected = variables
-        .any(|one| text_at(one, "/name") == "ISTHMUS_INTERCEPTION_MODE" && text_at(one, "/value") == "REDIRECT");
-    let setting = pod.pointer("/metadata/annotations").and_then(|all| all.get(CALL_FROM_POD_ADDRESS)?.as_str());
+    let spec = spec_of(pod);
+    let mut variables = list(&spec.init_containers).iter().flat_map(|container| list(&container.env));
+    let is_redirected = variables.any(|one| one.name == "ISTHMUS_INTERCEPTION_MODE" && text(&one.value) == "REDIRECT");
+    let setting = annotation_of(pod, CALL_FROM_POD_ADDRESS);
     is_redirected && setting.is_none_or(|value| value == "false") && !has_ended(pod) && !is_edge_proxy(pod)
 }
 
 fn runs_trusting_server(pod: &Value) -> bool {
-    let mut images = list_at(pod, "/spec/containers").iter().map(|container| text_at(container, "/image"));
+    let mut images = spec_of(pod).containers.into_iter().filter_map(|container| container.image);
     images.any(|image| TRUSTING_SERVERS.iter().any(|server| image.contains(server)))
 }
 

@@ -18,18 +18,18 @@ mod workload;
 
 use std::collections::BTreeMap;
 
-use isthmus_access::json::text_at;
 use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::Value;
 
 pub use self::workload::Network;
 use self::{
     gaps::{Gap, Gaps},
-    rule::{Direction, Rule},
+    rule::{Direction, Policy, Rule},
     workload::{Role, Workload, Workloads},
 };
 use super::{
     finding::Finding,
+    objects::name_of,
     scope::{ScopedNamespace, by_namespace},
     selector::matches,
 };
@@ -57,37 +57,36 @@ pub fn of_policies<'a>(network: Network<'a>, namespaces: &[ScopedNamespace<'a>])
         if subjects.is_empty() {
             continue;
         }
+        let policies: Vec<_> = policies.into_iter().map(Policy::new).collect();
         let gaps = namespace_gaps(&policies, &subjects, &workloads);
-        checked.extend(policies.iter().map(|policy| (*policy, gaps.finding(policy, &workloads.control))));
+        checked.extend(policies.iter().map(|policy| (policy.object, gaps.finding(policy, &workloads.control))));
     }
     checked
 }
 
-fn namespace_gaps<'a>(policies: &[&'a Value], subjects: &[&Workload<'_>], workloads: &Workloads<'_>) -> Gaps<'a> {
+fn namespace_gaps<'a>(policies: &'a [Policy<'a>], subjects: &[&Workload<'_>], workloads: &Workloads<'_>) -> Gaps<'a> {
     let mut gaps = Gaps::default();
     for direction in [Direction::Ingress, Direction::Egress] {
         // Pods with the same policies and the same role need the same, so one of them stands for all.
         let mut groups = BTreeMap::new();
         for subject in subjects {
-            let isolates = |policy: &&Value| {
-                direction.is_isolated_by(policy)
-                    && matches(policy.pointer("/spec/podSelector").unwrap_or(&Value::Null), &subject.labels)
-            };
-            let selecting: Vec<_> = policies.iter().copied().filter(isolates).collect();
-            let names: Vec<_> = selecting.iter().map(|policy| text_at(policy, "/metadata/name")).collect();
+            let isolates =
+                |policy: &&Policy<'_>| policy.isolates(direction) && matches(&policy.selector, &subject.labels);
+            let selecting: Vec<_> = policies.iter().filter(isolates).collect();
+            let names: Vec<_> = selecting.iter().map(|policy| name_of(policy.object)).collect();
             let needs = (names, subject.role, subject.is_older, subject.is_exported, &subject.exported_ports);
             groups.entry(needs).or_insert((selecting, *subject));
         }
         for (selecting, subject) in groups.into_values() {
             // What all of its policies lack is reported for the first.
             let Some(first) = selecting.first() else { continue };
-            let rules: Vec<_> = selecting.iter().flat_map(|policy| Rule::all_of(policy, direction)).collect();
+            let rules: Vec<_> = selecting.iter().flat_map(|policy| policy.rules(direction)).collect();
             let (blocked, missing) = match direction {
                 Direction::Ingress => ingress_gaps(&rules, subject, workloads),
                 Direction::Egress => egress_gaps(&rules, subject, workloads),
             };
             blocked.into_iter().for_each(|rule| gaps.add(rule.policy, Gap::Rule(rule)));
-            missing.into_iter().for_each(|gap| gaps.add(first, gap));
+            missing.into_iter().for_each(|gap| gaps.add(first.object, gap));
         }
     }
     gaps

@@ -4,7 +4,10 @@ use isthmus_access::json::text_at;
 use isthmus_output::list::join_some;
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{data_of, label_of, name_of, namespace_of},
+};
 
 /// Kinds of network policy that are not judged, as API version and kind.
 pub const OTHER_POLICY_KINDS: [(&str, &str); 5] = [
@@ -17,15 +20,15 @@ pub const OTHER_POLICY_KINDS: [(&str, &str); 5] = [
 
 /// Returns the namespace in which Cilium's settings are: that of its agents, or the default.
 pub fn cilium_namespace(pods: &[Value]) -> &str {
-    let agent = pods.iter().find(|pod| text_at(pod, "/metadata/labels/k8s-app") == "cilium");
-    agent.map_or("kube-system", |agent| text_at(agent, "/metadata/namespace"))
+    let agent = pods.iter().find(|pod| label_of(pod, "k8s-app") == "cilium");
+    agent.map_or("kube-system", namespace_of)
 }
 
 /// Checks the ConfigMap `cilium-config`. Source: Cilium, "Integration with Istio".
 pub fn cilium_finding(config: &Value) -> Finding {
     const SUBJECT: &str = "Cilium";
     let is_on = |key: &str| {
-        let value = text_at(config, &format!("/data/{key}")).trim().to_lowercase();
+        let value = data_of(config, key).trim().to_lowercase();
         // Releases before 1.14 write `strict` or `probe` for the replacement of kube-proxy.
         ["true", "strict", "probe"].contains(&value.as_str())
     };
@@ -39,15 +42,15 @@ pub fn cilium_finding(config: &Value) -> Finding {
     Finding::error(SUBJECT, message).remedy(format!(
         "set socketLB.hostNamespaceOnly=true in Cilium's chart (bpf-lb-sock-hostns-only in ConfigMap {}/cilium-config), \
          and restart its agents",
-        text_at(config, "/metadata/namespace")
+        namespace_of(config)
     ))
 }
 
 /// Names the network policies of other kinds than Kubernetes' own.
 pub fn other_policies_finding(policies: &[&Value]) -> Option<Finding> {
-    let name = |policy: &&Value| match text_at(policy, "/metadata/namespace") {
-        "" => format!("{} {}", text_at(policy, "/kind"), text_at(policy, "/metadata/name")),
-        namespace => format!("{} {namespace}/{}", text_at(policy, "/kind"), text_at(policy, "/metadata/name")),
+    let name = |policy: &&Value| match namespace_of(policy) {
+        "" => format!("{} {}", text_at(policy, "/kind"), name_of(policy)),
+        namespace => format!("{} {namespace}/{}", text_at(policy, "/kind"), name_of(policy)),
     };
     let names: Vec<_> = policies.iter().map(name).collect();
     (!names.is_empty()).then(|| {
@@ -60,7 +63,7 @@ pub fn other_policies_finding(policies: &[&Value]) -> Option<Finding> {
 
 /// Reports OpenShift. A test pod shows nothing there, because it is admitted with the constraints of the user.
 pub fn openshift_finding(crds: &[Value]) -> Option<Finding> {
-    crds.iter().find(|crd| text_at(crd, "/metadata/name") == "securitycontextconstraints.security.openshift.io")?;
+    crds.iter().find(|crd| name_of(crd) == "securitycontextconstraints.security.openshift.io")?;
     Some(Finding::note("OpenShift", "its default constraints refuse fixed user IDs and traffic capture").remedy(
         "set podSecurity.fixedIds=false, and for each namespace with sidecars run `oc adm policy add-scc-to-group \
          privileged system:serviceaccounts:NAMESPACE`",

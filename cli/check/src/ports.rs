@@ -3,15 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_access::{
-    json::{full_name, list_at, text_at},
+    json::full_name,
     pods::{has_ended, sidecar_image},
 };
 use isthmus_inject::names::SYSTEM_NAMESPACES;
 use isthmus_install::cluster::PART_OF_SELECTOR;
 use isthmus_mesh::ports;
+use k8s_openapi::api::core::v1::ContainerPort;
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{label_of, namespace_of, spec_of},
+};
 
 /// The ports of a sidecar. It cannot start if an application in its pod listens on one of them.
 const SIDECAR_PORTS: [u16; 7] =
@@ -33,10 +37,10 @@ pub fn findings(pods: &[Value], ambient: &BTreeSet<String>) -> Vec<Finding> {
 
 fn sidecar_conflicts(pods: &[Value], ambient: &BTreeSet<String>) -> Option<Finding> {
     let mut conflicts = BTreeMap::<String, BTreeSet<u16>>::new();
-    for pod in pods.iter().filter(|pod| may_get_sidecar(pod)) {
+    for pod in pods {
         let ports: BTreeSet<_> =
-            declared_ports(pod, "containerPort").filter(|port| SIDECAR_PORTS.contains(port)).collect();
-        if !ports.is_empty() && !ambient.contains(&full_name(pod)) {
+            declared_ports(pod, |port| Some(port.container_port)).filter(|port| SIDECAR_PORTS.contains(port)).collect();
+        if !ports.is_empty() && may_get_sidecar(pod) && !ambient.contains(&full_name(pod)) {
             conflicts.insert(full_name(pod), ports);
         }
     }
@@ -53,10 +57,11 @@ fn sidecar_conflicts(pods: &[Value], ambient: &BTreeSet<String>) -> Option<Findi
 
 /// Finds nodes on which no gateway can run with `gateway.exposure=HostPort`.
 fn gateway_conflicts(pods: &[Value]) -> Option<Finding> {
-    let has_gateway_port =
-        |pod: &&Value| !is_isthmus_pod(pod) && declared_ports(pod, "hostPort").any(|port| port == ports::GATEWAY);
+    let has_gateway_port = |pod: &&Value| {
+        !is_isthmus_pod(pod) && declared_ports(pod, |port| port.host_port).any(|port| port == ports::GATEWAY)
+    };
     let conflicting = pods.iter().filter(|pod| !has_ended(pod)).filter(has_gateway_port);
-    let nodes: BTreeSet<_> = conflicting.map(|pod| text_at(pod, "/spec/nodeName")).collect();
+    let nodes: BTreeSet<_> = conflicting.map(|pod| spec_of(pod).node_name.unwrap_or_default()).collect();
     (!nodes.is_empty()).then(|| {
         let nodes = nodes.into_iter().collect::<Vec<_>>().join(", ");
         Finding::note("Ports of nodes", format!("port {} is in use on {nodes}", ports::GATEWAY)).remedy(
@@ -67,20 +72,21 @@ fn gateway_conflicts(pods: &[Value]) -> Option<Finding> {
 
 /// Returns true if a pod has no sidecar yet, but could get one.
 fn may_get_sidecar(pod: &Value) -> bool {
-    let is_system = SYSTEM_NAMESPACES.contains(&text_at(pod, "/metadata/namespace"));
-    let uses_host_network = pod.pointer("/spec/hostNetwork").and_then(Value::as_bool) == Some(true);
+    let is_system = SYSTEM_NAMESPACES.contains(&namespace_of(pod));
+    let uses_host_network = spec_of(pod).host_network == Some(true);
     !has_ended(pod) && !is_system && !uses_host_network && sidecar_image(pod).is_none()
 }
 
 fn is_isthmus_pod(pod: &Value) -> bool {
     let (label, value) = PART_OF_SELECTOR.split_once('=').unwrap_or_default();
-    pod.pointer("/metadata/labels").and_then(|labels| labels.get(label)).and_then(Value::as_str) == Some(value)
+    label_of(pod, label) == value
 }
 
-fn declared_ports<'a>(pod: &'a Value, key: &'a str) -> impl Iterator<Item = u16> + 'a {
-    let containers = list_at(pod, "/spec/initContainers").iter().chain(list_at(pod, "/spec/containers"));
-    let ports = containers.flat_map(|container| list_at(container, "/ports"));
-    ports.filter_map(move |port| u16::try_from(port.get(key)?.as_u64()?).ok())
+fn declared_ports(pod: &Value, number: fn(ContainerPort) -> Option<i32>) -> impl Iterator<Item = u16> {
+    let spec = spec_of(pod);
+    let containers = spec.init_containers.into_iter().flatten().chain(spec.containers);
+    let ports = containers.flat_map(|container| container.ports).flatten();
+    ports.filter_map(number).filter_map(|port| u16::try_from(port).ok())
 }
 
 fn join_ports(ports: &BTreeSet<u16>) -> String {

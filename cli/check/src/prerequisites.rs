@@ -3,12 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_access::json::{has_condition, list_at, text_at};
+use isthmus_access::json::has_condition;
 use isthmus_install::cloud::Cloud;
 use isthmus_kubernetes::kubectl::reference::ObjectKind;
+use k8s_openapi::api::{
+    admissionregistration::v1::MutatingWebhookConfiguration,
+    core::v1::{PersistentVolume, Service},
+};
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{annotation_of, label_of, list, name_of, read, read_all, system_of, text},
+};
 
 /// The first version with ValidatingAdmissionPolicy.
 const MIN_KUBERNETES: (u32, u32) = (1, 30);
@@ -123,19 +130,19 @@ fn node_findings(nodes: &[Value]) -> Vec<Finding> {
 }
 
 fn node_finding(node: &Value) -> Option<Finding> {
-    let subject = format!("Node {}", text_at(node, "/metadata/name"));
-    let info = |key: &str| text_at(node, &format!("/status/nodeInfo/{key}"));
-    if info("operatingSystem") == "windows" {
+    let subject = format!("Node {}", name_of(node));
+    let system = system_of(node);
+    if system.operating_system == "windows" {
         return Some(Finding::note(subject, "pods on Windows nodes get no sidecar"));
     }
     if !has_condition(node, "Ready") {
         return Some(Finding::warning(subject, "it is not ready").remedy("see `kubectl describe node`"));
     }
-    if parse_version(info("kubeletVersion")).is_some_and(|kubelet| kubelet < MIN_KUBERNETES) {
-        let message = format!("its kubelet {} is too old for sidecar containers", info("kubeletVersion"));
+    if parse_version(&system.kubelet_version).is_some_and(|kubelet| kubelet < MIN_KUBERNETES) {
+        let message = format!("its kubelet {} is too old for sidecar containers", system.kubelet_version);
         return Some(Finding::error(subject, message).remedy("upgrade the node to 1.30 or later"));
     }
-    let kernel = info("kernelVersion");
+    let kernel = &system.kernel_version;
     parse_version(kernel).is_some_and(|kernel| kernel < MIN_KERNEL_FOR_NFT).then(|| {
         Finding::warning(
             subject,
@@ -148,16 +155,17 @@ fn node_finding(node: &Value) -> Option<Finding> {
 /// Checks that there is a volume for the federation member.
 fn storage_finding(classes: &[Value], volumes: &[Value]) -> Finding {
     const SUBJECT: &str = "Storage";
-    const IS_DEFAULT: &str = "/metadata/annotations/storageclass.kubernetes.io~1is-default-class";
-    if let Some(class) = classes.iter().find(|class| text_at(class, IS_DEFAULT) == "true") {
-        return Finding::ok(SUBJECT, format!("the default StorageClass is {}", text_at(class, "/metadata/name")));
+    const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
+    if let Some(class) = classes.iter().find(|class| annotation_of(class, IS_DEFAULT) == Some("true")) {
+        return Finding::ok(SUBJECT, format!("the default StorageClass is {}", name_of(class)));
     }
-    let available = volumes.iter().filter(|volume| text_at(volume, "/status/phase") == "Available").count();
+    let statuses = volumes.iter().filter_map(|volume| read::<PersistentVolume>(volume).status);
+    let available = statuses.filter(|status| text(&status.phase) == "Available").count();
     if available > 0 {
         return Finding::note(SUBJECT, format!("no default StorageClass, but {available} available PersistentVolumes"))
             .remedy("set federation.persistence.storageClass to - to use an available volume");
     }
-    let names: Vec<_> = classes.iter().map(|class| text_at(class, "/metadata/name")).collect();
+    let names: Vec<_> = classes.iter().map(name_of).collect();
     let classes = if names.is_empty() { "there are no StorageClasses".into() } else { names.join(", ") };
     let message = format!("no default StorageClass ({classes}), so the federation member would not start");
     Finding::warning(SUBJECT, message)
@@ -172,13 +180,16 @@ fn cloud_finding(cloud: Cloud) -> Finding {
 /// Checks for a load balancer. The API shows one only by the addresses that it has assigned.
 fn load_balancer_finding(services: &[Value]) -> Finding {
     const SUBJECT: &str = "Load balancer";
-    let load_balanced = || services.iter().filter(|service| text_at(service, "/spec/type") == "LoadBalancer");
-    let has_address = |service: &&Value| !list_at(service, "/status/loadBalancer/ingress").is_empty();
-    if let Some(service) = load_balanced().find(has_address) {
-        let name = text_at(service, "/metadata/name");
+    let mut load_balanced: Vec<Service> = read_all(services);
+    load_balanced.retain(|service| service.spec.as_ref().is_some_and(|spec| text(&spec.type_) == "LoadBalancer"));
+    let has_address = |service: &&Service| {
+        service.status.iter().flat_map(|status| &status.load_balancer).any(|status| !list(&status.ingress).is_empty())
+    };
+    if let Some(service) = load_balanced.iter().find(has_address) {
+        let name = text(&service.metadata.name);
         return Finding::ok(SUBJECT, format!("available: it has assigned an address to Service {name}"));
     }
-    let message = match load_balanced().count() {
+    let message = match load_balanced.len() {
         0 => "unknown, because no Service uses one yet".into(),
         count => format!("none of {count} Services of type LoadBalancer has an address"),
     };
@@ -188,9 +199,9 @@ fn load_balancer_finding(services: &[Value]) -> Finding {
 
 /// Reports Istio's injection webhook, which would add a second sidecar to the same pods.
 fn istio_finding(configuration: &Value) -> Option<Finding> {
-    let is_istio_injector = |webhook: &Value| text_at(webhook, "/name").ends_with("sidecar-injector.istio.io");
-    list_at(configuration, "/webhooks").iter().any(is_istio_injector).then(|| {
-        let name = text_at(configuration, "/metadata/name");
+    let webhooks = read::<MutatingWebhookConfiguration>(configuration).webhooks?;
+    webhooks.iter().any(|webhook| webhook.name.ends_with("sidecar-injector.istio.io")).then(|| {
+        let name = name_of(configuration);
         let message = format!("Istio's MutatingWebhookConfiguration {name} injects pods with the same labels");
         Finding::warning("Istio", message).remedy(format!(
             "if Istio is in use, set injection.istioLabels=false; if it was removed, run `kubectl delete \
@@ -201,8 +212,8 @@ fn istio_finding(configuration: &Value) -> Option<Finding> {
 
 /// Reports CRDs that another program has installed, and missing ones.
 fn crd_findings(crds: &[Value]) -> Vec<Finding> {
-    let find = |name: &str| crds.iter().find(|crd| text_at(crd, "/metadata/name") == name);
-    let is_managed = |crd: &&Value| text_at(crd, "/metadata/labels/app.kubernetes.io~1part-of") == "isthmus";
+    let find = |name: &str| crds.iter().find(|crd| name_of(crd) == name);
+    let is_managed = |crd: &&Value| label_of(crd, "app.kubernetes.io/part-of") == "isthmus";
     let mut findings = vec![];
     for name in ["serviceexports.multicluster.x-k8s.io", "serviceimports.multicluster.x-k8s.io"] {
         if find(name).is_some_and(|crd| !is_managed(&crd)) {

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use isthmus_access::{
-    ambient::membership::{Decider, Membership, Reason, label_map},
-    json::{list_at, text_at},
-    pods::{has_ended, is_edge_proxy, sidecar_image},
+    ambient::membership::{Decider, Membership, Reason},
+    pods::{has_ended, is_deleted, is_edge_proxy, sidecar_image},
 };
 use isthmus_inject::{
     Decision, Namespace, Values,
@@ -13,9 +12,13 @@ use isthmus_inject::{
     decide,
     names::{INJECT, ISTIO_REVISION},
 };
+use k8s_openapi::api::admissionregistration::v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use serde_json::{Value, json};
 
-use super::selector::{labels_of, matches};
+use super::{
+    objects::{labels_of, list, name_of, namespace_of, read},
+    selector::matches,
+};
 
 /// What decides whether a pod gets a sidecar.
 #[derive(Debug)]
@@ -27,21 +30,15 @@ pub struct Injector {
 }
 
 impl Injector {
-    /// Returns true if a pod gets a sidecar in a namespace. Only the webhooks' selectors know of
-    /// `injection.istioLabels`.
+    /// Returns true if a pod gets a sidecar in a namespace.
     pub fn selects(&self, namespace: &Value, pod: &Value) -> bool {
-        let is_called = |webhook: &Value| {
-            let selects = |field: &str, object| webhook.get(field).is_none_or(|it| matches(it, labels_of(object)));
-            // For one upgrade, the chart keeps a dropped webhook without rules.
-            let has_rules = !list_at(webhook, "/rules").is_empty();
-            has_rules && selects("namespaceSelector", namespace) && selects("objectSelector", pod)
-        };
-        if self.webhooks.as_ref().is_some_and(|webhooks| !list_at(webhooks, "/webhooks").iter().any(is_called)) {
-            return false;
-        }
-        let labels = label_map(namespace);
-        let namespace = Namespace { name: text_at(namespace, "/metadata/name"), labels: &labels };
-        decide(pod, namespace, &self.values) == Decision::Inject
+        self.selection().selects(namespace, pod)
+    }
+
+    /// Reads the webhooks once, for a question about each of many pods.
+    pub(crate) fn selection(&self) -> Selection<'_> {
+        let configuration = self.webhooks.as_ref().map(read::<MutatingWebhookConfiguration>);
+        Selection { values: &self.values, webhooks: configuration.map(|it| it.webhooks.unwrap_or_default()) }
     }
 
     /// Returns the fewest labels with which a pod gets a sidecar in a namespace. `None` if no pod there gets one.
@@ -49,6 +46,28 @@ impl Injector {
         let choices =
             [json!({}), json!({ INJECT: "true" }), json!({ INJECT: "true", ISTIO_REVISION: self.values.revision })];
         choices.into_iter().find(|labels| self.selects(namespace, &json!({ "metadata": { "labels": labels } })))
+    }
+}
+
+/// The pods that an injector selects.
+pub(crate) struct Selection<'a> {
+    values: &'a Values,
+    webhooks: Option<Vec<MutatingWebhook>>,
+}
+
+impl Selection<'_> {
+    /// Only the webhooks' selectors know of `injection.istioLabels`.
+    pub(crate) fn selects(&self, namespace: &Value, pod: &Value) -> bool {
+        let labels = labels_of(namespace);
+        let pod_labels = labels_of(pod);
+        let is_called = |webhook: &MutatingWebhook| {
+            // For one upgrade, the chart keeps a dropped webhook without rules.
+            !list(&webhook.rules).is_empty()
+                && webhook.namespace_selector.as_ref().is_none_or(|selector| matches(selector, &labels))
+                && webhook.object_selector.as_ref().is_none_or(|selector| matches(selector, &pod_labels))
+        };
+        self.webhooks.as_ref().is_none_or(|webhooks| webhooks.iter().any(is_called))
+            && decide(pod, Namespace { name: name_of(namespace), labels: &labels }, self.values) == Decision::Inject
     }
 }
 
@@ -87,6 +106,7 @@ impl ScopedNamespace<'_> {
 pub fn namespaces<'a>(injector: &Injector, namespaces: &'a [Value], pods: &'a [Value]) -> Vec<ScopedNamespace<'a>> {
     let mut pods = by_namespace(pods.iter().filter(|pod| !has_ended(pod)));
     let decider = Decider::new(&injector.values);
+    let selection = injector.selection();
     let is_planned = injector.webhooks.is_none() && injector.values.ambient.is_none();
     let is_ambient = |namespace: &Value, pod: &Value| match decider.membership(namespace, pod) {
         Membership::Ambient => true,
@@ -94,24 +114,24 @@ pub fn namespaces<'a>(injector: &Injector, namespaces: &'a [Value], pods: &'a [V
         Membership::Declined(_) | Membership::NotRequested => false,
     };
     let scoped = |object: &'a Value| {
-        let name = text_at(object, "/metadata/name");
+        let name = name_of(object);
         let pods = pods.remove(name).unwrap_or_default();
         let is_meshed =
-            |pod: &&Value| !is_edge_proxy(pod) && (sidecar_image(pod).is_some() || injector.selects(object, pod));
+            |pod: &&Value| !is_edge_proxy(pod) && (sidecar_image(pod).is_some() || selection.selects(object, pod));
         let meshed_pods = pods.iter().copied().filter(is_meshed).collect();
         let ambient_pods = pods.iter().copied().filter(|pod| is_ambient(object, pod)).collect();
-        let is_injected = injector.selects(object, &json!({}));
+        let is_injected = selection.selects(object, &json!({}));
         let is_ambient = !is_injected && is_ambient(object, &json!({}));
         ScopedNamespace { name, object, is_injected, pods, meshed_pods, is_ambient, ambient_pods }
     };
-    namespaces.iter().filter(|object| object.pointer("/metadata/deletionTimestamp").is_none()).map(scoped).collect()
+    namespaces.iter().filter(|object| !is_deleted(object)).map(scoped).collect()
 }
 
 /// Groups objects by their namespace.
 pub fn by_namespace<'a>(objects: impl IntoIterator<Item = &'a Value>) -> BTreeMap<&'a str, Vec<&'a Value>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for object in objects {
-        groups.entry(text_at(object, "/metadata/namespace")).or_default().push(object);
+        groups.entry(namespace_of(object)).or_default().push(object);
     }
     groups
 }

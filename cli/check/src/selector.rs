@@ -1,24 +1,24 @@
 //! Pure: Kubernetes' label selectors, as NetworkPolicies and webhooks have them.
 
-use isthmus_access::json::{list_at, text_at};
-use serde_json::{Map, Value};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
-/// Returns the labels of an object.
-pub fn labels_of(object: &Value) -> &Value {
-    object.get("metadata").and_then(|metadata| metadata.get("labels")).unwrap_or(&Value::Null)
-}
+use crate::objects::{Labels, list};
 
 /// Returns true if a selector matches labels. An empty selector matches all.
-pub fn matches(selector: &Value, labels: &Value) -> bool {
-    let mut wanted = selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten();
-    let mut expressions = selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten();
-    wanted.all(|(key, value)| labels.get(key) == Some(value)) && expressions.all(|expression| holds(expression, labels))
+pub fn matches(selector: &LabelSelector, labels: &Labels) -> bool {
+    selector.match_labels.as_ref().is_none_or(|wanted| has_labels(labels, wanted))
+        && list(&selector.match_expressions).iter().all(|expression| holds(expression, labels))
 }
 
-fn holds(expression: &Value, labels: &Value) -> bool {
-    let value = labels.get(text_at(expression, "/key"));
-    let is_listed = value.is_some_and(|value| list_at(expression, "/values").contains(value));
-    match text_at(expression, "/operator") {
+/// Returns true if all of `wanted` are among `labels`.
+pub fn has_labels(labels: &Labels, wanted: &Labels) -> bool {
+    wanted.iter().all(|(key, value)| labels.get(key) == Some(value))
+}
+
+fn holds(expression: &LabelSelectorRequirement, labels: &Labels) -> bool {
+    let value = labels.get(&expression.key);
+    let is_listed = value.is_some_and(|value| list(&expression.values).contains(value));
+    match expression.operator.as_str() {
         "In" => is_listed,
         "NotIn" => !is_listed,
         "Exists" => value.is_some(),
@@ -28,14 +28,14 @@ fn holds(expression: &Value, labels: &Value) -> bool {
 }
 
 /// Returns the fewest labels with which a pod matches a selector.
-pub fn example_labels(selector: &Value) -> Value {
-    let mut labels = selector.get("matchLabels").and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
-    for expression in list_at(selector, "/matchExpressions") {
-        if ["In", "Exists"].contains(&text_at(expression, "/operator")) {
-            labels.entry(text_at(expression, "/key")).or_insert_with(|| text_at(expression, "/values/0").into());
+pub fn example_labels(selector: &LabelSelector) -> Labels {
+    let mut labels = selector.match_labels.clone().unwrap_or_default();
+    for LabelSelectorRequirement { key, operator, values } in list(&selector.match_expressions) {
+        if ["In", "Exists"].contains(&operator.as_str()) {
+            labels.entry(key.clone()).or_insert_with(|| list(values).first().cloned().unwrap_or_default());
         }
     }
-    Value::Object(labels)
+    labels
 }
 
 #[cfg(test)]
@@ -43,20 +43,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::objects::read;
 
     #[test]
     fn all_labels_and_expressions_have_to_match() {
-        let selector = json!({ "matchLabels": { "app": "web" }, "matchExpressions": [
+        let selector = read(&json!({ "matchLabels": { "app": "web" }, "matchExpressions": [
             { "key": "tier", "operator": "In", "values": ["a", "b"] },
             { "key": "team", "operator": "Exists" },
             { "key": "track", "operator": "NotIn", "values": ["canary"] },
             { "key": "old", "operator": "DoesNotExist" },
-        ] });
+        ] }));
         let example = example_labels(&selector);
-        assert!(matches(&selector, &example) && matches(&json!({}), &Value::Null));
+        assert!(matches(&selector, &example) && matches(&LabelSelector::default(), &Labels::new()));
         for (key, value) in [("app", "db"), ("tier", "c"), ("track", "canary"), ("old", "")] {
             let mut labels = example.clone();
-            labels[key] = value.into();
+            labels.insert(key.into(), value.into());
             assert!(!matches(&selector, &labels), "{key}");
         }
     }

@@ -3,14 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_access::json::{list_at, text_at};
 use isthmus_inject::{
     names::{CAPTURE_CONTAINER, WAIT_CONTAINER},
     status::proxy_container,
 };
+use k8s_openapi::api::core::v1::ContainerStatus;
 use serde_json::Value;
 
-use super::{finding::Finding, image_pull};
+use super::{
+    finding::Finding,
+    image_pull,
+    objects::{name_of, namespace_of, status_of, termination, text, waiting_reason},
+};
 
 /// The reasons for which a container waits during a normal start.
 const STARTING_REASONS: [&str; 2] = ["PodInitializing", "ContainerCreating"];
@@ -22,7 +26,7 @@ pub fn findings(pods: &[Value]) -> Vec<Finding> {
     let mut failing = BTreeMap::<&str, Vec<(&Value, &str, String)>>::new();
     for pod in pods {
         if let Some((container, reason)) = failing_container(pod) {
-            let of_namespace = failing.entry(text_at(pod, "/metadata/namespace")).or_default();
+            let of_namespace = failing.entry(namespace_of(pod)).or_default();
             of_namespace.push((pod, container, reason));
         }
     }
@@ -33,7 +37,7 @@ pub fn findings(pods: &[Value]) -> Vec<Finding> {
 /// pod, the container and the reason.
 fn namespace_finding(namespace: &str, pods: &[(&Value, &str, String)]) -> Option<Finding> {
     let (pod, container, reason) = pods.first()?;
-    let name = text_at(pod, "/metadata/name");
+    let name = name_of(pod);
     let others = match pods.len() - 1 {
         0 => String::new(),
         1 => " and 1 other pod".into(),
@@ -55,25 +59,24 @@ fn namespace_finding(namespace: &str, pods: &[(&Value, &str, String)]) -> Option
 
 /// Returns the container of the sidecar that does not start, and the reason.
 fn failing_container(pod: &Value) -> Option<(&'static str, String)> {
-    let statuses = list_at(pod, "/status/initContainerStatuses");
+    let statuses = status_of(pod).init_container_statuses?;
     [CAPTURE_CONTAINER, WAIT_CONTAINER, proxy_container(pod)].into_iter().find_map(|name| {
-        let status = statuses.iter().find(|status| text_at(status, "/name") == name)?;
+        let status = statuses.iter().find(|status| status.name == name)?;
         Some((name, failure_reason(status)?))
     })
 }
 
-fn failure_reason(status: &Value) -> Option<String> {
-    let termination = |state: &str| {
-        let terminated = status.pointer(&format!("/{state}/terminated"))?;
-        let code = terminated.get("exitCode").and_then(Value::as_i64).filter(|code| *code != 0)?;
-        let message: String = text_at(terminated, "/message").trim().chars().take(MAX_MESSAGE_LENGTH).collect();
-        Some(if message.is_empty() { format!("exit code {code}") } else { message.replace('\n', " ") })
+fn failure_reason(status: &ContainerStatus) -> Option<String> {
+    let failure = |state| {
+        let ended = termination(state).filter(|ended| ended.exit_code != 0)?;
+        let message: String = text(&ended.message).trim().chars().take(MAX_MESSAGE_LENGTH).collect();
+        Some(if message.is_empty() { format!("exit code {}", ended.exit_code) } else { message.replace('\n', " ") })
     };
-    let waiting = text_at(status, "/state/waiting/reason");
+    let waiting = waiting_reason(status);
     if waiting.is_empty() || STARTING_REASONS.contains(&waiting) {
-        return termination("state");
+        return failure(&status.state);
     }
-    let detail = termination("lastState").unwrap_or_else(|| text_at(status, "/state/waiting/message").to_owned());
+    let detail = failure(&status.last_state).or_else(|| status.state.clone()?.waiting?.message).unwrap_or_default();
     Some(format!("{waiting}: {detail}").trim_end_matches([':', ' ']).to_owned())
 }
 

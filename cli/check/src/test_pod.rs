@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use isthmus_access::{
-    json::{list_at, text_at},
-    pods::sidecar_image,
-};
+use isthmus_access::pods::sidecar_image;
 use isthmus_inject::{names::INJECT, quantity::Quantity};
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::Reference};
+use k8s_openapi::api::core::v1::LimitRange;
 use serde_json::{Value, json};
 use tokio::time::sleep;
+
+use crate::objects::{namespace_of, quantity, read};
 
 const NAME: &str = "isthmus-check";
 /// The tests that run at a time.
@@ -56,9 +56,10 @@ pub fn restricted() -> Value {
 
 /// Returns requests and limits of these amounts, or of the least that the LimitRanges allow.
 pub fn resources(cpu: &str, memory: &str, limit_ranges: &[&Value]) -> Value {
+    let specs = limit_ranges.iter().filter_map(|range| read::<LimitRange>(range).spec);
+    let limits: Vec<_> = specs.flat_map(|spec| spec.limits).collect();
     let least = |resource: &str, needed: &str| {
-        let limits = limit_ranges.iter().flat_map(|range| list_at(range, "/spec/limits"));
-        let minimums = limits.filter_map(|limit| text_at(limit, &format!("/min/{resource}")).parse::<Quantity>().ok());
+        let minimums = limits.iter().filter_map(|limit| quantity(&limit.min, resource));
         minimums.chain(needed.parse::<Quantity>().ok()).max().map(String::from)
     };
     let amounts = json!({ "cpu": least("cpu", cpu), "memory": least("memory", memory) });
@@ -67,7 +68,7 @@ pub fn resources(cpu: &str, memory: &str, limit_ranges: &[&Value]) -> Value {
 
 /// Creates the pods as dry runs, and returns the outcomes by namespace.
 pub async fn run(client: &DynamicClient, pods: &[Value]) -> BTreeMap<String, Outcome> {
-    let namespace = |pod: &Value| text_at(pod, "/metadata/namespace").to_owned();
+    let namespace = |pod: &Value| namespace_of(pod).to_owned();
     let Some((first, others)) = pods.split_first() else { return BTreeMap::new() };
     let outcome = create(client, first).await;
     // Each further test would wait for the timeout of the same webhook.
@@ -85,7 +86,7 @@ pub async fn run(client: &DynamicClient, pods: &[Value]) -> BTreeMap<String, Out
 }
 
 async fn create(client: &DynamicClient, pod: &Value) -> Outcome {
-    let reference = Reference::namespaced("v1", "Pod", text_at(pod, "/metadata/namespace"), NAME);
+    let reference = Reference::namespaced("v1", "Pod", namespace_of(pod), NAME);
     let reason = match client.create(&reference, pod, true).await {
         Ok(created) if sidecar_image(&created).is_some() => return Outcome::Injected(created),
         Ok(_) => return Outcome::NotInjected,

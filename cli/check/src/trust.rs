@@ -1,12 +1,20 @@
 //! Pure: checks the root certificates: that all namespaces and webhooks have them, and when the authority expires.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use isthmus_access::json::{list_at, text_at};
+use isthmus_access::json::text_at;
 use isthmus_kubernetes::roots_configmap::{CONFIGMAP_NAME, ROOTS_KEY};
+use k8s_openapi::api::{
+    admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration, WebhookClientConfig},
+    core::v1::Namespace,
+};
 use serde_json::Value;
 use x509_parser::pem::Pem;
 
-use super::{certificates::format_duration, collect::InstalledMesh, finding::Finding};
+use super::{
+    certificates::format_duration,
+    collect::InstalledMesh,
+    finding::Finding,
+    objects::{data_of, name_of, namespace_of, read, text},
+};
 
 const DAY: i64 = 86_400;
 /// The time in seconds before its expiry at which the authority is reported, so that its replacement can be planned.
@@ -18,29 +26,30 @@ const ROOTS_REMEDY: &str = "control restores ConfigMap isthmus-system/isthmus-ro
 
 /// Checks the root certificates. `now` is in Unix seconds.
 pub fn findings(installed: &InstalledMesh, now: i64) -> Vec<Finding> {
-    let system = installed.roots.iter().find(|map| text_at(map, "/metadata/namespace") == "isthmus-system");
+    let system = installed.roots.iter().find(|map| namespace_of(map) == "isthmus-system");
     let Some(roots) = system.map(roots_pem).filter(|roots| !roots.is_empty()) else {
         return vec![
             Finding::error("Roots", "control has not created ConfigMap isthmus-system/isthmus-roots")
                 .remedy("see `kubectl -n isthmus-system logs deployment/isthmus-control`"),
         ];
     };
-    let mut findings = vec![distribution_finding(roots, &installed.roots, &installed.namespaces)];
-    findings.extend(expiry_findings(roots, now));
-    findings.push(ca_bundle_finding(roots, &installed.webhooks));
+    let mut findings = vec![distribution_finding(&roots, &installed.roots, &installed.namespaces)];
+    findings.extend(expiry_findings(&roots, now));
+    findings.push(ca_bundle_finding(&roots, &installed.webhooks));
     findings
 }
 
-fn roots_pem(config_map: &Value) -> &str {
-    config_map.get("data").and_then(|data| data.get(ROOTS_KEY)).and_then(Value::as_str).unwrap_or_default()
+fn roots_pem(config_map: &Value) -> String {
+    data_of(config_map, ROOTS_KEY)
 }
 
 /// Checks that each namespace has the same roots.
 fn distribution_finding(roots: &str, maps: &[Value], namespaces: &[Value]) -> Finding {
     const SUBJECT: &str = "Roots";
-    let active = namespaces.iter().filter(|namespace| text_at(namespace, "/status/phase") != "Terminating");
-    let names: Vec<_> = active.map(|namespace| text_at(namespace, "/metadata/name")).collect();
-    let roots_in = |name: &str| maps.iter().find(|map| text_at(map, "/metadata/namespace") == name).map(roots_pem);
+    let phase = |namespace| read::<Namespace>(namespace).status?.phase;
+    let active = namespaces.iter().filter(|namespace| text(&phase(namespace)) != "Terminating");
+    let names: Vec<_> = active.map(name_of).collect();
+    let roots_in = |name: &str| maps.iter().find(|map| namespace_of(map) == name).map(roots_pem);
     let missing: Vec<_> = names.iter().copied().filter(|name| roots_in(name).is_none()).collect();
     let different: Vec<_> =
         names.iter().copied().filter(|name| roots_in(name).is_some_and(|found| found != roots)).collect();
@@ -103,12 +112,12 @@ fn expiry_finding(name: &str, (not_before, not_after): (i64, i64), now: i64) -> 
 /// Checks that the webhook configurations have control's roots. Otherwise the API server rejects control's certificate.
 fn ca_bundle_finding(roots: &str, configurations: &[Value]) -> Finding {
     const SUBJECT: &str = "CA bundles of webhooks";
-    let bundle = STANDARD.encode(roots);
-    let differs = |webhook: &Value| text_at(webhook, "/clientConfig/caBundle") != bundle;
+    let differs =
+        |client: &WebhookClientConfig| client.ca_bundle.as_ref().is_none_or(|bundle| bundle.0 != roots.as_bytes());
     let names: Vec<_> = configurations
         .iter()
-        .filter(|configuration| list_at(configuration, "/webhooks").iter().any(differs))
-        .map(|configuration| text_at(configuration, "/metadata/name"))
+        .filter(|configuration| client_configs(configuration).iter().any(differs))
+        .map(name_of)
         .collect();
     if configurations.is_empty() {
         return Finding::note(SUBJECT, "there are no webhooks, so new pods get no sidecar automatically")
@@ -123,8 +132,18 @@ fn ca_bundle_finding(roots: &str, configurations: &[Value]) -> Finding {
     )
 }
 
+fn client_configs(configuration: &Value) -> Vec<WebhookClientConfig> {
+    if text_at(configuration, "/kind") == "MutatingWebhookConfiguration" {
+        let webhooks = read::<MutatingWebhookConfiguration>(configuration).webhooks;
+        return webhooks.into_iter().flatten().map(|webhook| webhook.client_config).collect();
+    }
+    let webhooks = read::<ValidatingWebhookConfiguration>(configuration).webhooks;
+    webhooks.into_iter().flatten().map(|webhook| webhook.client_config).collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD};
     use serde_json::json;
 
     use super::*;

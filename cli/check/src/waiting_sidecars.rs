@@ -6,16 +6,17 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use futures_util::future::join_all;
-use isthmus_access::{
-    json::{list_at, text_at},
-    pods::is_deleted,
-};
+use isthmus_access::pods::is_deleted;
 use isthmus_inject::status::proxy_container;
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::Reference};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::finding::{Finding, shorten};
+use crate::{
+    finding::{Finding, shorten},
+    objects::{container_statuses, name_of, namespace_of},
+};
 
 /// The most namespaces in which a log is read.
 const MAX_NAMESPACES: usize = 16;
@@ -41,7 +42,7 @@ impl WaitingSidecar {
     /// Returns true if it is the sidecar of this pod.
     #[must_use]
     pub fn is_of(&self, pod: &Value) -> bool {
-        text_at(pod, "/metadata/namespace") == self.namespace && text_at(pod, "/metadata/name") == self.pod
+        namespace_of(pod) == self.namespace && name_of(pod) == self.pod
     }
 
     pub(crate) fn finding(&self) -> Finding {
@@ -64,14 +65,14 @@ impl fmt::Display for WaitingSidecar {
 pub async fn find(objects: &DynamicClient, pods: &[Value]) -> Vec<WaitingSidecar> {
     let mut unready = BTreeMap::<_, Vec<_>>::new();
     for pod in pods.iter().filter(|pod| unready_since(pod).is_some()) {
-        unready.entry(text_at(pod, "/metadata/namespace")).or_default().push(pod);
+        unready.entry(namespace_of(pod)).or_default().push(pod);
     }
     let of_namespaces = unready.into_iter().take(MAX_NAMESPACES).map(async |(namespace, pods)| {
         // A later one may only be starting.
         let oldest = pods.iter().min_by_key(|pod| unready_since(pod))?;
         Some(WaitingSidecar {
             namespace: namespace.to_owned(),
-            pod: text_at(oldest, "/metadata/name").to_owned(),
+            pod: name_of(oldest).to_owned(),
             others: pods.len() - 1,
             reason: reason_of(objects, oldest).await?,
         })
@@ -82,19 +83,17 @@ pub async fn find(objects: &DynamicClient, pods: &[Value]) -> Vec<WaitingSidecar
 /// Returns `cannot reach control at ADDRESS: REASON` if the sidecar of a pod is not ready, and says so.
 pub(crate) async fn reason_of(objects: &DynamicClient, pod: &Value) -> Option<String> {
     unready_since(pod)?;
-    let namespace = text_at(pod, "/metadata/namespace");
-    let reference = Reference::namespaced("v1", "Pod", namespace, text_at(pod, "/metadata/name"));
+    let namespace = namespace_of(pod);
+    let reference = Reference::namespaced("v1", "Pod", namespace, name_of(pod));
     let log = objects.log(&reference, proxy_container(pod), LOG_LINES, false);
     reason_in(&timeout(LOG_TIMEOUT, log).await.ok()?.ok()?)
 }
 
 /// Returns when the sidecar of a pod has started, if it runs and is not ready.
-fn unready_since(pod: &Value) -> Option<&str> {
-    let statuses =
-        list_at(pod, "/status/initContainerStatuses").iter().chain(list_at(pod, "/status/containerStatuses"));
-    let mut unready = statuses.filter(|status| status.get("ready") != Some(&Value::Bool(true)) && !is_deleted(pod));
-    let sidecar = unready.find(|status| text_at(status, "/name") == proxy_container(pod))?;
-    sidecar.pointer("/state/running").map(|running| text_at(running, "/startedAt"))
+fn unready_since(pod: &Value) -> Option<Timestamp> {
+    let mut unready = container_statuses(pod).into_iter().filter(|status| !status.ready && !is_deleted(pod));
+    let running = unready.find(|status| status.name == proxy_container(pod))?.state?.running?;
+    Some(running.started_at.map_or(Timestamp::MIN, |time| time.0))
 }
 
 /// A sidecar first asks control for its certificate, and logs that address as `ca`. Then it opens its feed, and logs the

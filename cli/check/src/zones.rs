@@ -3,24 +3,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_access::json::text_at;
 use isthmus_install::rollout::kind_and_name;
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
+use k8s_openapi::api::core::v1::Service;
 use serde_json::Value;
 
-use super::finding::Finding;
+use super::{
+    finding::Finding,
+    objects::{label_of, name_of, namespace_of, read, spec_of, status_of, text},
+};
 
 const SUBJECT: &str = "Zones of the gateways";
-const ZONE: &str = "/metadata/labels/topology.kubernetes.io~1zone";
+const ZONE: &str = "topology.kubernetes.io/zone";
 
 /// Takes the nodes, and the pods and Services of all namespaces.
 pub fn findings(nodes: &[Value], pods: &[Value], services: &[Value]) -> Vec<Finding> {
-    let by_node: BTreeMap<_, _> =
-        nodes.iter().map(|node| (text_at(node, "/metadata/name"), text_at(node, ZONE))).collect();
+    let by_node: BTreeMap<_, _> = nodes.iter().map(|node| (name_of(node), label_of(node, ZONE))).collect();
     let zones: BTreeSet<_> = by_node.values().copied().filter(|zone| !zone.is_empty()).collect();
-    let gateways = pods.iter().filter(|pod| is_of_gateway(pod) && text_at(pod, "/status/phase") == "Running");
-    let served: Vec<_> = gateways.filter_map(|pod| by_node.get(text_at(pod, "/spec/nodeName")).copied()).collect();
+    let gateways = pods.iter().filter(|pod| is_of_gateway(pod) && text(&status_of(pod).phase) == "Running");
+    let served: Vec<_> = gateways.filter_map(|pod| by_node.get(text(&spec_of(pod).node_name)).copied()).collect();
     if zones.len() < 2 || served.is_empty() {
         return vec![];
     }
@@ -37,9 +39,8 @@ pub fn findings(nodes: &[Value], pods: &[Value], services: &[Value]) -> Vec<Find
             format!("no gateway runs in {}, so traffic with other clusters crosses zones", join_some(&missing));
         Finding::note(SUBJECT, message).remedy(format!("{remedy}; `isthmus traffic` shows the bytes"))
     };
-    let forwarding = services
-        .iter()
-        .filter(|service| is_of_gateway(service) && text_at(service, "/spec/externalTrafficPolicy") == "Cluster");
+    let policy = |service| read::<Service>(service).spec?.external_traffic_policy;
+    let forwarding = services.iter().filter(|service| is_of_gateway(service) && text(&policy(service)) == "Cluster");
     let forwarding = forwarding.map(|service| {
         Finding::note(kind_and_name(service), "nodes forward its packets to gateways in other zones")
             .remedy("set gateway.service.externalTrafficPolicy=Local")
@@ -48,8 +49,7 @@ pub fn findings(nodes: &[Value], pods: &[Value], services: &[Value]) -> Vec<Find
 }
 
 fn is_of_gateway(object: &Value) -> bool {
-    text_at(object, "/metadata/namespace") == SYSTEM_NAMESPACE
-        && text_at(object, "/metadata/labels/app.kubernetes.io~1component") == "gateway"
+    namespace_of(object) == SYSTEM_NAMESPACE && label_of(object, "app.kubernetes.io/component") == "gateway"
 }
 
 #[cfg(test)]

@@ -1,11 +1,16 @@
 //! Pure: holds the resources of a sidecar against the ResourceQuotas and LimitRanges of a namespace. The capture container
 //! has the same resources, and adds nothing to a pod's sum because it ends first.
 
-use isthmus_access::json::{list_at, text_at};
 use isthmus_inject::quantity::Quantity;
-use serde_json::Value;
+use k8s_openapi::{
+    api::core::v1::{Container, LimitRange, LimitRangeItem, ResourceQuota, ResourceQuotaSpec},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
 
-use crate::finding::Finding;
+use crate::{
+    finding::Finding,
+    objects::{list, quantity, text},
+};
 
 const RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 /// The scopes of a quota that cover every long-running pod with a sidecar.
@@ -13,14 +18,14 @@ const GENERAL_SCOPES: [&str; 2] = ["NotTerminating", "NotBestEffort"];
 const BILLION: i128 = 1_000_000_000;
 
 /// The quotas and LimitRanges of one namespace.
-pub struct Limits<'a> {
-    pub quotas: &'a [&'a Value],
-    pub ranges: &'a [&'a Value],
+pub struct Limits {
+    pub quotas: Vec<ResourceQuota>,
+    pub ranges: Vec<LimitRange>,
 }
 
 /// A resource that a quota counts.
 struct Counted<'a> {
-    quota: &'a Value,
+    quota: &'a ResourceQuota,
     /// Its key in the quota, such as `limits.cpu`.
     key: &'a str,
     /// `requests` or `limits`.
@@ -28,38 +33,33 @@ struct Counted<'a> {
     resource: &'a str,
 }
 
-fn quantity(object: &Value, section: &str, key: &str) -> Option<Quantity> {
-    object.pointer(section)?.get(key)?.as_str()?.parse().ok()
+fn subject(kind: &str, namespace: &str, metadata: &ObjectMeta) -> String {
+    format!("{kind} {namespace}/{}", text(&metadata.name))
 }
 
-fn subject(kind: &str, namespace: &str, object: &Value) -> String {
-    format!("{kind} {namespace}/{}", text_at(object, "/metadata/name"))
-}
-
-impl Limits<'_> {
+impl Limits {
     /// Returns the sidecar's amount of a resource, or the default that it gets from Kubernetes.
-    fn amount(&self, sidecar: &Value, section: &str, resource: &str) -> Option<Quantity> {
-        let own = |section: &str| quantity(sidecar, &format!("/resources/{section}"), resource);
-        let default = |field: &str| {
-            let items = self.ranges.iter().flat_map(|range| list_at(range, "/spec/limits"));
-            items.filter(|item| text_at(item, "/type") == "Container").find_map(|item| quantity(item, field, resource))
-        };
+    fn amount(&self, sidecar: &Container, section: &str, resource: &str) -> Option<Quantity> {
+        let own = sidecar.resources.as_ref();
+        let limit = own.and_then(|own| quantity(&own.limits, resource));
+        let request = own.and_then(|own| quantity(&own.requests, resource));
+        let items = self.ranges.iter().flat_map(|range| &range.spec).flat_map(|spec| &spec.limits);
+        let mut items = items.filter(|item| item.type_ == "Container");
         match section {
-            "limits" => own("limits").or_else(|| default("/default")),
-            _ => own("requests").or_else(|| own("limits")).or_else(|| default("/defaultRequest")),
+            "limits" => limit.or_else(|| items.find_map(|item| quantity(&item.default, resource))),
+            _ => request.or(limit).or_else(|| items.find_map(|item| quantity(&item.default_request, resource))),
         }
     }
 
     /// Returns what the quotas count. Quotas for some pods only, such as those of a priority class, are left out.
     fn counted(&self) -> Vec<Counted<'_>> {
-        let is_general = |quota: &Value| {
-            let is_general_scope = |scope: &Value| GENERAL_SCOPES.contains(&text_at(scope, ""));
-            quota.pointer("/spec/scopeSelector").is_none()
-                && list_at(quota, "/spec/scopes").iter().all(is_general_scope)
+        let is_general = |spec: &&ResourceQuotaSpec| {
+            spec.scope_selector.is_none()
+                && list(&spec.scopes).iter().all(|scope| GENERAL_SCOPES.contains(&scope.as_str()))
         };
         let mut counted = vec![];
-        for quota in self.quotas.iter().filter(|quota| is_general(quota)) {
-            for (key, _) in quota.pointer("/spec/hard").and_then(Value::as_object).into_iter().flatten() {
+        for quota in &self.quotas {
+            for (key, _) in quota.spec.iter().filter(is_general).flat_map(|spec| &spec.hard).flatten() {
                 let (section, resource) = key.split_once('.').unwrap_or(("requests", key));
                 if ["requests", "limits"].contains(&section) && RESOURCES.contains(&resource) {
                     counted.push(Counted { quota, key, section, resource });
@@ -70,7 +70,7 @@ impl Limits<'_> {
     }
 
     /// Returns the rules by which every pod with this sidecar is refused.
-    pub fn violations(&self, namespace: &str, sidecar: &Value) -> Vec<Finding> {
+    pub fn violations(&self, namespace: &str, sidecar: &Container) -> Vec<Finding> {
         let mut findings = vec![];
         for Counted { quota, key, section, resource } in self.counted() {
             // Of ephemeral storage a quota counts what containers name, but does not require that they name it.
@@ -78,16 +78,19 @@ impl Limits<'_> {
                 let message = format!("it refuses pods with a sidecar, because the sidecar has no {key}");
                 let remedy =
                     format!("set injection.resources.{section}.{resource}, or add a default with a LimitRange");
-                findings.push(Finding::error(subject("ResourceQuota", namespace, quota), message).remedy(remedy));
+                findings
+                    .push(Finding::error(subject("ResourceQuota", namespace, &quota.metadata), message).remedy(remedy));
             }
         }
-        for range in self.ranges {
-            for item in list_at(range, "/spec/limits") {
+        for range in &self.ranges {
+            for item in range.spec.iter().flat_map(|spec| &spec.limits) {
                 for resource in RESOURCES {
                     let Some((problem, section)) = self.range_violation(item, sidecar, resource) else { continue };
                     let message = format!("it refuses pods with a sidecar, because the sidecar's {resource} {problem}");
                     let remedy = format!("change injection.resources.{section}.{resource}, or the LimitRange");
-                    findings.push(Finding::error(subject("LimitRange", namespace, range), message).remedy(remedy));
+                    findings.push(
+                        Finding::error(subject("LimitRange", namespace, &range.metadata), message).remedy(remedy),
+                    );
                 }
             }
         }
@@ -95,26 +98,31 @@ impl Limits<'_> {
     }
 
     /// Returns how the sidecar violates one item of a LimitRange, and whether its `requests` or `limits` have to change.
-    fn range_violation(&self, item: &Value, sidecar: &Value, resource: &str) -> Option<(String, &'static str)> {
-        let bound = |field: &str| quantity(item, field, resource);
+    fn range_violation(
+        &self,
+        item: &LimitRangeItem,
+        sidecar: &Container,
+        resource: &str,
+    ) -> Option<(String, &'static str)> {
+        let bound = |amounts| quantity(amounts, resource);
         let limit = self.amount(sidecar, "limits", resource);
-        if text_at(item, "/type") == "Pod" {
+        if item.type_ == "Pod" {
             let limit = limit?;
-            let max = bound("/max").filter(|max| limit >= *max)?;
+            let max = bound(&item.max).filter(|max| limit >= *max)?;
             return Some((format!("limit {limit} leaves nothing of the pod's maximum {max}"), "limits"));
         }
-        let request = self.amount(sidecar, "requests", resource).filter(|_| text_at(item, "/type") == "Container")?;
-        if let Some(min) = bound("/min").filter(|min| request < *min) {
+        let request = self.amount(sidecar, "requests", resource).filter(|_| item.type_ == "Container")?;
+        if let Some(min) = bound(&item.min).filter(|min| request < *min) {
             return Some((format!("request {request} is below the minimum {min}"), "requests"));
         }
-        let ratio = bound("/maxLimitRequestRatio");
+        let ratio = bound(&item.max_limit_request_ratio);
         let Some(limit) = limit else {
             return ratio.map(|ratio| (format!("has no limit, which the maximal ratio {ratio} needs"), "limits"));
         };
-        if let Some(max) = bound("/max").filter(|max| limit > *max) {
+        if let Some(max) = bound(&item.max).filter(|max| limit > *max) {
             return Some((format!("limit {limit} is above the maximum {max}"), "limits"));
         }
-        if request > limit && bound("/default").is_some() {
+        if request > limit && bound(&item.default).is_some() {
             return Some((format!("request {request} is above the default limit {limit}"), "limits"));
         }
         let allowed = |ratio: &Quantity| request.billionths().saturating_mul(ratio.billionths()) / BILLION;
@@ -123,11 +131,12 @@ impl Limits<'_> {
     }
 
     /// Returns the quotas without room for the sidecars of `waiting` pods, which have none yet, or for one more sidecar.
-    pub fn shortages(&self, namespace: &str, sidecar: &Value, waiting: usize) -> Vec<Finding> {
-        let shortage = |Counted { quota, key, section, resource }| {
+    pub fn shortages(&self, namespace: &str, sidecar: &Container, waiting: usize) -> Vec<Finding> {
+        let shortage = |Counted { quota, key, section, resource }: Counted<'_>| {
             let amount = self.amount(sidecar, section, resource)?;
-            let hard = quantity(quota, "/spec/hard", key)?;
-            let used = quantity(quota, "/status/used", key).or_else(|| "0".parse().ok())?;
+            let hard = quantity(&quota.spec.as_ref()?.hard, key)?;
+            let used =
+                quota.status.as_ref().and_then(|status| quantity(&status.used, key)).or_else(|| "0".parse().ok())?;
             let needed = amount.billionths().saturating_mul(i128::try_from(waiting.max(1)).ok()?);
             if needed.saturating_add(used.billionths()) <= hard.billionths() {
                 return None;
@@ -136,7 +145,7 @@ impl Limits<'_> {
                 0 | 1 => "another sidecar".to_owned(),
                 count => format!("the sidecars of {count} pods that have none yet"),
             };
-            let subject = subject("ResourceQuota", namespace, quota);
+            let subject = subject("ResourceQuota", namespace, &quota.metadata);
             let message =
                 format!("{key}: {used} of {hard} is used, so it has no room for {sidecars}, at {amount} each");
             let finding =
@@ -149,18 +158,20 @@ impl Limits<'_> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
-    use crate::finding::Severity;
+    use crate::{finding::Severity, objects::read};
 
-    fn sidecar() -> Value {
-        json!({ "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "memory": "512Mi" } } })
+    fn sidecar() -> Container {
+        read(
+            &json!({ "resources": { "requests": { "cpu": "50m", "memory": "64Mi" }, "limits": { "memory": "512Mi" } } }),
+        )
     }
 
     fn violations(quota: Value, range: Value) -> Vec<String> {
         let range = json!({ "spec": { "limits": [range] } });
-        let limits = Limits { quotas: &[&json!({ "spec": quota })], ranges: &[&range] };
+        let limits = Limits { quotas: vec![read(&json!({ "spec": quota }))], ranges: vec![read(&range)] };
         let text = |finding: Finding| format!("{}; {}", finding.message, finding.remedy.unwrap());
         limits.violations("a", &sidecar()).into_iter().map(text).collect()
     }
@@ -194,7 +205,7 @@ mod tests {
     fn a_quota_needs_room_for_the_sidecars_that_are_still_to_come() {
         let severities = |hard: &str, used: &str, waiting: usize| -> Vec<_> {
             let quota = json!({ "spec": { "hard": { "limits.memory": hard } }, "status": { "used": { "limits.memory": used } } });
-            let found = Limits { quotas: &[&quota], ranges: &[] }.shortages("a", &sidecar(), waiting);
+            let found = Limits { quotas: vec![read(&quota)], ranges: vec![] }.shortages("a", &sidecar(), waiting);
             found.iter().map(|finding| finding.severity).collect()
         };
         assert_eq!(severities("2Gi", "1Gi", 2), []);

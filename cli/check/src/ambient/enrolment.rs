@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 
 use isthmus_access::{
     ambient::generation::{AGENT_CONTAINER, CapturedPod, PROXY_CONTAINER, Phase, ServedPod, name_of},
-    json::text_at,
     pods::node_of,
 };
 use isthmus_mesh::ports;
 use serde_json::Value;
 
 use super::{SUBJECT, Survey, log_command};
-use crate::finding::{Finding, shorten};
+use crate::{
+    finding::{Finding, shorten},
+    objects::uid_of,
+};
 
 /// The state of one pod.
 pub(super) enum Enrolment {
@@ -60,7 +62,7 @@ impl<'a> NodeRows<'a> {
 
     /// Judges a pod of this node. `is_registered` is `None` if control did not answer.
     pub(super) fn enrolment(&self, pod: &Value, is_registered: Option<bool>) -> Enrolment {
-        let all = self.instances.get(text_at(pod, "/metadata/uid")).map_or(&[][..], Vec::as_slice);
+        let all = self.instances.get(uid_of(pod)).map_or(&[][..], Vec::as_slice);
         let ambient = || all.iter().filter(|instance| instance.captured.mode == "ambient");
         if ambient().any(Instance::is_enrolled) {
             let older_connections = all.iter().map(|instance| instance.captured.older_connections).max();

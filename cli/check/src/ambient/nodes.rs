@@ -4,16 +4,20 @@ use std::collections::BTreeMap;
 
 use isthmus_access::{
     ambient::generation::{self, PROXY_CONTAINER, container_status, has_proxy, is_running, is_settled, name_of},
-    json::{full_name, text_at},
+    json::full_name,
     node_agents::{DAEMON_SET, MAX_AGENTS, has_gate},
     pods::{is_deleted, node_of},
 };
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::list::join_some;
+use k8s_openapi::api::core::v1::ContainerStatus;
 use serde_json::Value;
 
 use super::{Survey, log_command};
-use crate::finding::{Finding, shorten};
+use crate::{
+    finding::{Finding, shorten},
+    objects::{read, termination, text, waiting_reason},
+};
 
 const SUBJECT: &str = "Node proxies";
 /// The most nodes that get a finding of their own. One more finding names the others.
@@ -122,8 +126,8 @@ pub(super) fn absence(generations: &[&Value], survey: &Survey) -> Option<Absence
 fn cause_in(generation: &Value, survey: &Survey) -> Option<String> {
     let answers = survey.get(name_of(generation));
     if !is_running(generation, PROXY_CONTAINER) {
-        let status = container_status(generation, PROXY_CONTAINER).unwrap_or(&Value::Null);
-        let reasons = ["/state/waiting/reason", "/state/terminated/reason"].map(|pointer| text_at(status, pointer));
+        let status: ContainerStatus = container_status(generation, PROXY_CONTAINER).map(read).unwrap_or_default();
+        let reasons = [waiting_reason(&status), termination(&status.state).map_or("", |ended| text(&ended.reason))];
         let reason = reasons.into_iter().find(|reason| !reason.is_empty()).unwrap_or("not started yet");
         return Some(format!("it does not run ({})", shorten(reason)));
     }

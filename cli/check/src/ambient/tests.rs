@@ -212,7 +212,7 @@ fn requests_and_findings_are_bounded_and_a_node_with_a_missing_pod_is_asked_firs
         cluster.survey.insert(name.clone(), answers(json!({ "hasProxy": true }), captured, json!([])));
     }
     assert_eq!(cluster.findings().len(), MAX_CAUSES + 1);
-    cluster.pods.retain(|pod| text_at(pod, "/metadata/namespace") == "shop");
+    cluster.pods.retain(|pod| namespace_of(pod) == "shop");
     let found = cluster.findings();
     assert!(found.len() == 11 && found[10].message.ends_with("and 280 more"), "{found:?}");
 }

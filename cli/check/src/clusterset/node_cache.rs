@@ -6,12 +6,14 @@ use std::{
     net::IpAddr,
 };
 
-use isthmus_access::json::{full_name, text_at};
+use isthmus_access::json::full_name;
 use isthmus_kubernetes::coredns::{
     CorednsConfig, ZONE,
     files::{Files, Source},
 };
 use serde_json::Value;
+
+use crate::objects::data_of;
 
 /// The namespace of all these ConfigMaps.
 pub const NAMESPACE: &str = "kube-system";
@@ -33,9 +35,9 @@ pub enum Route {
 
 /// Reads the ConfigMap of the cache.
 pub fn route(cache: &Value) -> Route {
-    let lines = text_at(cache, "/data/Corefile").lines();
+    let corefile = data_of(cache, "Corefile");
     let upstreams: Vec<_> =
-        lines.filter_map(|line| line.trim().strip_prefix("forward ")?.split_whitespace().nth(1)).collect();
+        corefile.lines().filter_map(|line| line.trim().strip_prefix("forward ")?.split_whitespace().nth(1)).collect();
     // The cluster's domain and the reverse zones all lead to the cluster's DNS, so its address occurs more than once.
     let is_cluster_dns = |address: &String| upstreams.iter().filter(|other| **other == address.as_str()).count() > 1;
     let source = Files::new(&CorednsConfig::default(), std::slice::from_ref(cache)).sources().pop();
@@ -49,8 +51,7 @@ pub fn route(cache: &Value) -> Route {
 
 /// Returns the stub domain for the zone in the ConfigMap of kube-dns.
 pub fn stub_domain(config_map: &Value) -> Option<Source> {
-    let mut domains: BTreeMap<String, Vec<String>> =
-        serde_json::from_str(text_at(config_map, "/data/stubDomains")).ok()?;
+    let mut domains: BTreeMap<String, Vec<String>> = serde_json::from_str(&data_of(config_map, "stubDomains")).ok()?;
     Some(Source {
         file: format!("stubDomains of ConfigMap {}", full_name(config_map)),
         upstreams: domains.remove(ZONE)?,

@@ -1,6 +1,5 @@
 //! Collects the configuration of the cluster's DNS, and the ServiceImports.
 
-use isthmus_access::json::text_at;
 use isthmus_install::dns_zone;
 use isthmus_kubernetes::{coredns, kubectl::reference::Reference};
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
@@ -9,6 +8,7 @@ use serde_json::Value;
 use super::{Collector, mcs_version};
 use crate::{
     clusterset::{Clusterset, node_cache},
+    objects::namespace_of,
     prerequisites::Prerequisites,
 };
 
@@ -24,7 +24,7 @@ pub(super) async fn collect(
     let config_maps = config.read(collector.objects).await;
     let config_maps = collector.ok_or_record("Cluster DNS", config_maps.map_err(Into::into));
     let services = prerequisites.services.iter().flatten();
-    let of_mesh = services.filter(|service| text_at(service, "/metadata/namespace") == SYSTEM_NAMESPACE);
+    let of_mesh = services.filter(|service| namespace_of(service) == SYSTEM_NAMESPACE);
     let imports = match mcs_version(prerequisites, "serviceimports") {
         Some(version) => collector.list(&version, "ServiceImport", None, "").await.unwrap_or_default(),
         None => vec![],

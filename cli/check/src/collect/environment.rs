@@ -1,15 +1,17 @@
 //! Collects what surrounds the pods of the mesh, with one request for each kind, and creates the test pods.
 
 use anyhow::Result;
-use isthmus_access::{injection::injection_values, json::text_at};
+use isthmus_access::injection::injection_values;
 use isthmus_inject::Values;
 use isthmus_kubernetes::kubectl::reference::Reference;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use serde_json::Value;
 
 use super::{Collector, mcs_version};
 use crate::{
     admission::Admission,
     environment::Environment,
+    objects::{name_of, read_all},
     platform,
     prerequisites::Prerequisites,
     scope::{self, Injector},
@@ -31,7 +33,7 @@ pub(super) async fn collect(
         None => Values::new("mesh.local".parse()?, "cluster".parse()?),
     };
     let mut webhooks = prerequisites.webhooks.iter().flatten();
-    let webhooks = webhooks.find(|webhook| text_at(webhook, "/metadata/name") == "isthmus-injection").cloned();
+    let webhooks = webhooks.find(|webhook| name_of(webhook) == "isthmus-injection").cloned();
     let pods = prerequisites.pods.as_deref().unwrap_or_default();
     let cilium = Reference::namespaced("v1", "ConfigMap", platform::cilium_namespace(pods), "cilium-config");
     let cilium = collector.objects.find(&cilium).await;
@@ -48,11 +50,11 @@ pub(super) async fn collect(
         other_policies: vec![],
         exports: vec![],
     };
+    let crds: Vec<CustomResourceDefinition> = read_all(prerequisites.crds.iter().flatten());
     // Without its CRD a kind has no objects, but a user with few permissions would be told that it cannot be read.
     let is_defined = |version: &str, kind: &str| {
         let group = version.split('/').next().unwrap_or_default();
-        let defines = |crd: &Value| text_at(crd, "/spec/group") == group && text_at(crd, "/spec/names/kind") == kind;
-        prerequisites.crds.iter().flatten().any(defines)
+        crds.iter().any(|crd| crd.spec.group == group && crd.spec.names.kind == kind)
     };
     for (version, kind) in platform::OTHER_POLICY_KINDS {
         if is_defined(version, kind) {

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Result;
 use futures_util::future::join_all;
-use isthmus_access::{json::text_at, node_agents::agents_to_ask, pods::node_of, target::MeshTarget};
+use isthmus_access::{node_agents::agents_to_ask, pods::node_of, target::MeshTarget};
 use isthmus_client::admin;
 use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind};
 use serde_json::Value;
@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::{
     leftovers::lacks_sandbox,
     node_agent::report::{Report, has_plugin},
+    objects::{name_of, namespace_of},
 };
 
 /// The time for the metrics, which is the same as for the other requests.
@@ -26,7 +27,7 @@ const MAX_NAMESPACES: usize = 5;
 pub(super) async fn collect(target: &MeshTarget, pods: &[Value]) -> BTreeMap<String, Report> {
     let reports = agents_to_ask(pods).into_iter().map(async |agent| {
         let report = ask(target, agent).await.unwrap_or_else(|error| Report {
-            agent: text_at(agent, "/metadata/name").to_owned(),
+            agent: name_of(agent).to_owned(),
             pods: Err(format!("{error:#}")),
             has_plugin: None,
             preflight_error: None,
@@ -40,7 +41,7 @@ pub(super) async fn collect(target: &MeshTarget, pods: &[Value]) -> BTreeMap<Str
 /// Returns the Events of some namespaces in which pods wait for their sandbox, as far as the user may read them.
 pub(super) async fn sandbox_events(objects: &DynamicClient, pods: Option<&[Value]>) -> Vec<Value> {
     let waiting = pods.into_iter().flatten().filter(|pod| lacks_sandbox(pod));
-    let namespaces: BTreeSet<_> = waiting.map(|pod| text_at(pod, "/metadata/namespace")).collect();
+    let namespaces: BTreeSet<_> = waiting.map(namespace_of).collect();
     let kind = ObjectKind::new("v1", "Event");
     let lists = namespaces.into_iter().take(MAX_NAMESPACES).map(|namespace| objects.list(&kind, Some(namespace), ""));
     join_all(lists).await.into_iter().flatten().flatten().collect()
@@ -54,7 +55,7 @@ async fn ask(target: &MeshTarget, agent: &Value) -> Result<Report> {
     // Agents of earlier releases lack this route.
     let preflight = admin::get_json(address, "/preflight").await.unwrap_or(Value::Null);
     Ok(Report {
-        agent: text_at(agent, "/metadata/name").to_owned(),
+        agent: name_of(agent).to_owned(),
         pods: Ok(pods),
         has_plugin: metrics.and_then(|metrics| has_plugin(&String::from_utf8_lossy(&metrics))),
         preflight_error: preflight.get("error").and_then(Value::as_str).map(String::from),

@@ -1,7 +1,8 @@
 //! Pure: turns what has happened to the test pods into one finding for each, which names its most fundamental failure.
 
-use isthmus_access::json::{has_condition, list_at, text_at};
+use isthmus_access::json::has_condition;
 use isthmus_kubernetes::coredns::ZONE;
+use k8s_openapi::api::core::v1::Event;
 use serde_json::Value;
 
 use super::{
@@ -10,6 +11,7 @@ use super::{
 };
 use crate::{
     finding::{Finding, shorten},
+    objects::{container_statuses, read_all, status_of, termination, text},
     waiting_sidecars,
 };
 
@@ -82,28 +84,27 @@ fn obstacle(observation: &Observation<'_>, events: &[Value]) -> String {
     if object.is_null() {
         return "something has deleted it".into();
     }
-    let mut containers =
-        list_at(object, "/status/initContainerStatuses").iter().chain(list_at(object, "/status/containerStatuses"));
-    let failure = containers.clone().find_map(|container| {
-        let code = container.pointer("/state/terminated/exitCode")?.as_i64().filter(|code| *code != 0)?;
-        let message = match text_at(container, "/state/terminated/message") {
+    let containers = container_statuses(object);
+    let failure = containers.iter().find_map(|container| {
+        let ended = termination(&container.state).filter(|ended| ended.exit_code != 0)?;
+        let message = match text(&ended.message) {
             usage if usage.contains("'check-pod'") => "the mesh's image is too old for --live; upgrade the mesh",
             message => message,
         };
-        Some(format!("its container {} ended with status {code}: {message}", text_at(container, "/name")))
+        Some(format!("its container {} ended with status {}: {message}", container.name, ended.exit_code))
     });
-    let warnings = events.iter().filter(|event| {
-        text_at(event, "/type") == "Warning" && text_at(event, "/involvedObject/name") == observation.pod.name
-    });
+    let mut warnings: Vec<Event> = read_all(events);
+    warnings
+        .retain(|event| text(&event.type_) == "Warning" && text(&event.involved_object.name) == observation.pod.name);
     // Later warnings, such as a back-off, tend to follow from the first.
-    let warning = warnings.min_by_key(|event| text_at(event, "/metadata/creationTimestamp"));
-    let warning = warning.map(|event| format!("{}: {}", text_at(event, "/reason"), text_at(event, "/message")));
-    let unready = containers.find(|container| container.get("ready") != Some(&Value::Bool(true)));
-    let unready = unready.map(|container| format!("its container {} is not ready", text_at(container, "/name")));
+    let warning = warnings.iter().min_by_key(|event| &event.metadata.creation_timestamp);
+    let warning = warning.map(|event| format!("{}: {}", text(&event.reason), text(&event.message)));
+    let unready = containers.iter().find(|container| !container.ready);
+    let unready = unready.map(|container| format!("its container {} is not ready", container.name));
     failure
         .or(warning)
         .or(unready)
-        .unwrap_or_else(|| format!("it is {}, and has reported nothing", text_at(object, "/status/phase")))
+        .unwrap_or_else(|| format!("it is {}, and has reported nothing", text(&status_of(object).phase)))
 }
 
 fn outside_finding(subject: String, report: &Report, expects_zone: bool) -> Finding {

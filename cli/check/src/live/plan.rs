@@ -5,17 +5,22 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::{Context, Result, ensure};
 use isthmus_access::{
     ambient::membership::{Decider, Membership},
-    json::{has_condition, list_at, text_at},
+    json::has_condition,
 };
 use isthmus_inject::{
     Values,
     names::{DATAPLANE_MODE, INJECT},
 };
 use isthmus_kubernetes::kubectl::reference::Reference;
+use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
 use super::report::{POD_PORT, SERVICE_PORT};
-use crate::{scope::Injector, test_pod};
+use crate::{
+    objects::{list, name_of, read, system_of},
+    scope::Injector,
+    test_pod,
+};
 
 /// The label of all objects. Its value is the name of the pod.
 pub const LABEL: &str = "isthmus.dev/check";
@@ -60,7 +65,6 @@ pub struct Plan<'a> {
 
 /// Returns the nodes that the user has named, or else one of each kind among those that take any pod.
 pub fn choose_nodes<'a>(nodes: &'a [Value], named: &[String]) -> Result<Vec<&'a str>> {
-    let name_of = |node: &'a Value| text_at(node, "/metadata/name");
     if !named.is_empty() {
         let find = |name: &String| {
             let found = nodes.iter().map(name_of).find(|found| *found == name.as_str());
@@ -78,14 +82,15 @@ pub fn choose_nodes<'a>(nodes: &'a [Value], named: &[String]) -> Result<Vec<&'a 
 }
 
 fn takes_pods(node: &Value) -> bool {
+    let taints = read::<Node>(node).spec.and_then(|spec| spec.taints);
     has_condition(node, "Ready")
-        && text_at(node, "/status/nodeInfo/operatingSystem") != "windows"
-        && list_at(node, "/spec/taints").iter().all(|taint| text_at(taint, "/effect") == "PreferNoSchedule")
+        && system_of(node).operating_system != "windows"
+        && list(&taints).iter().all(|taint| taint.effect == "PreferNoSchedule")
 }
 
 fn kind_of(node: &Value) -> [String; 4] {
-    ["osImage", "kernelVersion", "containerRuntimeVersion", "architecture"]
-        .map(|field| text_at(node, &format!("/status/nodeInfo/{field}")).to_owned())
+    let system = system_of(node);
+    [system.os_image, system.kernel_version, system.container_runtime_version, system.architecture]
 }
 
 /// Returns a pod of each available mode for each node. They call each other in a ring. One more pod is outside the mesh.
@@ -101,7 +106,7 @@ pub fn pods(run: &str, injector: &Injector, namespace: &Value, nodes: &[&str]) -
     ensure!(
         !modes.is_empty(),
         "pods of namespace {} get neither a sidecar nor ambient mode; choose another with --namespace",
-        text_at(namespace, "/metadata/name")
+        name_of(namespace)
     );
     let name = |number: usize| format!("isthmus-check-{run}-{number}");
     // A call of a pod to itself would not leave the pod.

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_access::{
-    json::text_at,
-    node_agents::{COMPONENT, RETIRING_COMPONENT},
-};
+use isthmus_access::node_agents::{COMPONENT, RETIRING_COMPONENT};
 use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::{Value, json};
 
 use super::{
-    rule::{DNS_PORT, Direction, Rule},
+    rule::{DNS_PORT, Direction, Policy, Rule},
     workload::{Workload, component_labels},
 };
-use crate::finding::Finding;
+use crate::{
+    finding::Finding,
+    objects::{name_of, namespace_of},
+};
 
 /// Connections that are needed and not admitted.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -41,16 +41,16 @@ pub struct Gaps<'a>(BTreeMap<&'a str, Vec<Gap<'a>>>);
 
 impl<'a> Gaps<'a> {
     pub fn add(&mut self, policy: &'a Value, gap: Gap<'a>) {
-        let gaps = self.0.entry(text_at(policy, "/metadata/name")).or_default();
+        let gaps = self.0.entry(name_of(policy)).or_default();
         if !gaps.contains(&gap) {
             gaps.push(gap);
         }
     }
 
     /// Returns the finding of a policy, with the policy that closes its gaps. `None` if it has none.
-    pub fn finding(&self, policy: &Value, control: &Workload<'_>) -> Option<Finding> {
-        let name = text_at(policy, "/metadata/name");
-        let namespace = text_at(policy, "/metadata/namespace");
+    pub fn finding(&self, policy: &Policy<'_>, control: &Workload<'_>) -> Option<Finding> {
+        let name = name_of(policy.object);
+        let namespace = namespace_of(policy.object);
         let gaps = self.0.get(name)?;
         let mut spec = serde_json::Map::new();
         let mut types = vec![];
@@ -64,7 +64,7 @@ impl<'a> Gaps<'a> {
                 spec.insert(direction.rules_field().into(), rules.into());
             }
         }
-        spec.insert("podSelector".into(), policy.pointer("/spec/podSelector").cloned().unwrap_or_else(|| json!({})));
+        spec.insert("podSelector".into(), json!(policy.selector));
         spec.insert("policyTypes".into(), types.into());
         let addition = format!("{name}-isthmus");
         let manifest = json!({
@@ -130,7 +130,7 @@ impl Gap<'_> {
             })]
         };
         match self {
-            Self::Rule(blocked) => rule(blocked.peers, ports::INBOUND),
+            Self::Rule(blocked) => rule(&Vec::from_iter(blocked.peers.iter().map(|peer| json!(peer))), ports::INBOUND),
             Self::FromGateways(port) => rule(&component("gateway"), port),
             Self::FromSidecars(port) => rule(&[], port),
             Self::FromNodeAgents => {

@@ -1,12 +1,18 @@
 //! Pure: what one rule of a NetworkPolicy admits. Source: Kubernetes API reference, "NetworkPolicy".
 
 use ipnet::IpNet;
-use isthmus_access::json::{list_at, text_at};
 use isthmus_mesh::ports;
+use k8s_openapi::{
+    api::networking::v1::{IPBlock, NetworkPolicy, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec},
+    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
+};
 use serde_json::Value;
 
 use super::workload::{Workload, Workloads, is_tcp};
-use crate::selector::matches;
+use crate::{
+    objects::{list, namespace_of, read, text},
+    selector::matches,
+};
 
 /// The port of DNS, which rules open for TCP too.
 pub const DNS_PORT: u16 = 53;
@@ -33,10 +39,35 @@ impl Direction {
     pub fn peers_field(self) -> &'static str {
         if self == Self::Ingress { "from" } else { "to" }
     }
+}
 
-    /// Returns true if the pods of a policy have no connections in this direction but those that a rule admits.
-    pub fn is_isolated_by(self, policy: &Value) -> bool {
-        list_at(policy, "/spec/policyTypes").iter().any(|name| name == self.policy_type())
+/// A NetworkPolicy.
+pub struct Policy<'a> {
+    pub object: &'a Value,
+    /// The pods that it is for.
+    pub selector: LabelSelector,
+    spec: NetworkPolicySpec,
+}
+
+impl<'a> Policy<'a> {
+    pub fn new(object: &'a Value) -> Self {
+        let mut spec = read::<NetworkPolicy>(object).spec.unwrap_or_default();
+        Self { object, selector: spec.pod_selector.take().unwrap_or_default(), spec }
+    }
+
+    /// Returns true if its pods have no connections in this direction but those that a rule admits.
+    pub fn isolates(&self, direction: Direction) -> bool {
+        list(&self.spec.policy_types).iter().any(|name| name == direction.policy_type())
+    }
+
+    pub fn rules(&self, direction: Direction) -> Vec<Rule<'_>> {
+        let namespace = namespace_of(self.object);
+        let rule =
+            |peers, ports| Rule { policy: self.object, direction, peers: list(peers), ports: list(ports), namespace };
+        match direction {
+            Direction::Ingress => list(&self.spec.ingress).iter().map(|it| rule(&it.from, &it.ports)).collect(),
+            Direction::Egress => list(&self.spec.egress).iter().map(|it| rule(&it.to, &it.ports)).collect(),
+        }
     }
 }
 
@@ -46,48 +77,37 @@ pub struct Rule<'a> {
     pub policy: &'a Value,
     pub direction: Direction,
     /// The other ends that it admits; all if it is empty.
-    pub peers: &'a [Value],
+    pub peers: &'a [NetworkPolicyPeer],
     /// The ports that it admits; all if it is empty.
-    pub ports: &'a [Value],
+    pub ports: &'a [NetworkPolicyPort],
     namespace: &'a str,
 }
 
-impl<'a> Rule<'a> {
-    /// Returns the rules of a policy for one direction.
-    pub fn all_of(policy: &'a Value, direction: Direction) -> impl Iterator<Item = Self> {
-        list_at(policy, &format!("/spec/{}", direction.rules_field())).iter().map(move |rule| Self {
-            policy,
-            direction,
-            peers: list_at(rule, &format!("/{}", direction.peers_field())),
-            ports: list_at(rule, "/ports"),
-            namespace: text_at(policy, "/metadata/namespace"),
-        })
-    }
-
+impl Rule<'_> {
     /// Returns true if it admits a TCP port of the workload that is called.
     pub fn has_port(&self, port: u16, target: &Workload<'_>) -> bool {
         self.has_port_number(port.into(), target)
     }
 
-    fn has_port_number(&self, number: u64, target: &Workload<'_>) -> bool {
-        let covers = |entry: &Value| match entry.get("port") {
+    fn has_port_number(&self, number: i32, target: &Workload<'_>) -> bool {
+        let covers = |entry: &NetworkPolicyPort| match &entry.port {
             None => true,
-            Some(Value::String(name)) => target.ports.contains(&(name.as_str(), number)),
-            Some(first) => {
-                let last = entry.get("endPort").unwrap_or(first);
-                (first.as_u64()..=last.as_u64()).contains(&Some(number))
-            }
+            Some(IntOrString::String(name)) => target.ports.iter().any(|port| port.0 == *name && port.1 == number),
+            Some(IntOrString::Int(first)) => (*first..=entry.end_port.unwrap_or(*first)).contains(&number),
         };
-        self.ports.is_empty() || self.ports.iter().filter(|entry| is_tcp(entry)).any(covers)
+        self.ports.is_empty() || self.ports.iter().filter(|entry| is_tcp(&entry.protocol)).any(covers)
     }
 
     /// Returns true if it admits a TCP port that is neither one of the sidecar's own nor that of DNS.
     pub fn has_application_port(&self) -> bool {
-        let is_other = |entry: &Value| {
-            let port = entry.get("port").unwrap_or(&Value::Null);
-            ports::SIDECAR.iter().chain(&[DNS_PORT]).any(|other| port == other) || port == "isthmus-metrics"
+        let is_other = |entry: &NetworkPolicyPort| match &entry.port {
+            None => false,
+            Some(IntOrString::String(name)) => name == "isthmus-metrics",
+            Some(IntOrString::Int(port)) => {
+                ports::SIDECAR.iter().chain(&[DNS_PORT]).any(|other| *port == i32::from(*other))
+            }
         };
-        self.ports.is_empty() || self.ports.iter().any(|entry| is_tcp(entry) && !is_other(entry))
+        self.ports.is_empty() || self.ports.iter().any(|entry| is_tcp(&entry.protocol) && !is_other(entry))
     }
 
     /// Returns true if an egress rule is meant for a port that one of its peers serves.
@@ -97,7 +117,7 @@ impl<'a> Rule<'a> {
         }
         if target.ports.is_empty() {
             // A rule for any address, such as port 443 of the internet, is not taken to mean a pod whose ports are unknown.
-            return self.has_application_port() && self.peers.iter().any(|peer| peer.get("ipBlock").is_none());
+            return self.has_application_port() && self.peers.iter().any(|peer| peer.ip_block.is_none());
         }
         target.ports.iter().any(|(_, number)| self.has_port_number(*number, target))
     }
@@ -105,19 +125,19 @@ impl<'a> Rule<'a> {
     /// Returns true if it may admit queries to the cluster's DNS, whose place and port depend on the distribution.
     pub fn may_admit_dns(&self) -> bool {
         if !self.ports.is_empty() {
-            return self.ports.iter().any(|entry| text_at(entry, "/protocol") == "UDP");
+            return self.ports.iter().any(|entry| text(&entry.protocol) == "UDP");
         }
         self.peers.is_empty() || self.peers.iter().any(|peer| !is_local(peer))
     }
 
     /// Returns true if it admits a workload as the other end.
     pub fn has_peer(&self, workload: &Workload<'_>) -> bool {
-        let is_peer = |peer: &Value| match peer.get("ipBlock") {
+        let is_peer = |peer: &NetworkPolicyPeer| match &peer.ip_block {
             Some(block) => block_contains(block, workload),
             None => {
                 !workload.is_on_host_network
                     && self.selects_namespace(peer, workload)
-                    && peer.get("podSelector").is_none_or(|selector| matches(selector, &workload.labels))
+                    && peer.pod_selector.as_ref().is_none_or(|selector| matches(selector, &workload.labels))
             }
         };
         self.peers.is_empty() || self.peers.iter().any(is_peer)
@@ -127,7 +147,7 @@ impl<'a> Rule<'a> {
     pub fn any_peer(&self, workloads: &Workloads<'_>, condition: impl Fn(&Workload<'_>) -> bool) -> bool {
         // Whole namespaces are passed over first, so that the time does not grow with the square of the workloads.
         let may_have_peers = |first: &Workload<'_>| {
-            let may_select = |peer: &Value| peer.get("ipBlock").is_some() || self.selects_namespace(peer, first);
+            let may_select = |peer: &NetworkPolicyPeer| peer.ip_block.is_some() || self.selects_namespace(peer, first);
             self.peers.is_empty() || self.peers.iter().any(may_select)
         };
         let is_wanted = |workload: &Workload<'_>| self.has_peer(workload) && condition(workload);
@@ -137,8 +157,8 @@ impl<'a> Rule<'a> {
         workloads.proxies.values().filter(|all| all.first().is_some_and(may_have_peers)).flatten().any(is_wanted)
     }
 
-    fn selects_namespace(&self, peer: &Value, workload: &Workload<'_>) -> bool {
-        match peer.get("namespaceSelector") {
+    fn selects_namespace(&self, peer: &NetworkPolicyPeer, workload: &Workload<'_>) -> bool {
+        match &peer.namespace_selector {
             Some(selector) => matches(selector, &workload.namespace_labels),
             None => workload.namespace == self.namespace,
         }
@@ -146,14 +166,13 @@ impl<'a> Rule<'a> {
 }
 
 /// Returns true if a peer selects only pods of the policy's own namespace.
-fn is_local(peer: &Value) -> bool {
-    peer.get("namespaceSelector").is_none() && peer.get("ipBlock").is_none()
+fn is_local(peer: &NetworkPolicyPeer) -> bool {
+    peer.namespace_selector.is_none() && peer.ip_block.is_none()
 }
 
-fn block_contains(block: &Value, workload: &Workload<'_>) -> bool {
-    let network = |cidr: &Value| cidr.as_str()?.parse::<IpNet>().ok();
-    let Some(whole) = block.get("cidr").and_then(network) else { return false };
-    let mut excepted = list_at(block, "/except").iter().filter_map(network);
+fn block_contains(block: &IPBlock, workload: &Workload<'_>) -> bool {
+    let Ok(whole) = block.cidr.parse::<IpNet>() else { return false };
+    let mut excepted = list(&block.except).iter().filter_map(|cidr| cidr.parse::<IpNet>().ok());
     match workload.address {
         Some(address) => whole.contains(&address) && !excepted.any(|part| part.contains(&address)),
         None => whole.prefix_len() == 0 && excepted.next().is_none(),

@@ -7,17 +7,27 @@ use std::{
 
 use isthmus_access::{
     ambient::generation::has_proxy,
-    json::{list_at, text_at},
     node_agents::{COMPONENT, RETIRING_COMPONENT},
     pods::{is_edge_proxy, sidecar_image},
 };
 use isthmus_config::resource::kubernetes::GLOBAL_ANNOTATION;
 use isthmus_mesh::name::SYSTEM_NAMESPACE;
+use k8s_openapi::{
+    api::{
+        core::v1::{Service, ServiceSpec},
+        networking::v1::NetworkPolicy,
+    },
+    apimachinery::pkg::{apis::meta::v1::LabelSelector, util::intstr::IntOrString},
+};
 use serde_json::{Value, json};
 
 use crate::{
+    objects::{
+        Labels, annotation_of, first_image, label_of, labels_of, list, name_of, namespace_of, read, spec_of, status_of,
+        text,
+    },
     scope::{ScopedNamespace, by_namespace},
-    selector::{example_labels, labels_of, matches},
+    selector::{example_labels, has_labels, matches},
 };
 
 /// The objects of all namespaces that say which connections are needed and which are admitted.
@@ -59,14 +69,14 @@ impl Role {
 pub struct Workload<'a> {
     pub role: Role,
     pub namespace: &'a str,
-    pub namespace_labels: Value,
-    pub labels: Value,
+    pub namespace_labels: Labels,
+    pub labels: Labels,
     /// The address of one of its pods.
     pub address: Option<IpAddr>,
     /// No selector matches such a pod.
     pub is_on_host_network: bool,
     /// The TCP ports that its containers declare or its Services lead to, each with its name or an empty one.
-    pub ports: Vec<(&'a str, u64)>,
+    pub ports: Vec<(String, i32)>,
     /// True if other clusters may call it.
     pub is_exported: bool,
     /// The TCP ports that its exported Services lead to.
@@ -87,7 +97,7 @@ pub struct Workloads<'a> {
 
 impl<'a> Workload<'a> {
     /// Returns a workload of which no pod exists yet.
-    fn planned(role: Role, namespace: &'a str, namespace_labels: Value, labels: Value) -> Self {
+    fn planned(role: Role, namespace: &'a str, namespace_labels: Labels, labels: Labels) -> Self {
         Self {
             role,
             namespace,
@@ -103,44 +113,49 @@ impl<'a> Workload<'a> {
     }
 
     fn of_pod(role: Role, namespace: &ScopedNamespace<'a>, pod: &'a Value) -> Self {
-        let ports = list_at(pod, "/spec/containers").iter().flat_map(|container| list_at(container, "/ports"));
-        let named = |port: &'a Value| Some((text_at(port, "/name"), port.get("containerPort")?.as_u64()?));
+        let spec = spec_of(pod);
+        let ports = spec.containers.into_iter().flat_map(|container| container.ports).flatten();
+        let ports = ports.filter(|port| is_tcp(&port.protocol));
         Self {
-            address: text_at(pod, "/status/podIP").parse().ok(),
-            is_on_host_network: pod.pointer("/spec/hostNetwork") == Some(&Value::Bool(true)),
-            ports: ports.filter(|port| is_tcp(port)).filter_map(named).collect(),
+            address: text(&status_of(pod).pod_ip).parse().ok(),
+            is_on_host_network: spec.host_network == Some(true),
+            ports: ports.map(|port| (port.name.unwrap_or_default(), port.container_port)).collect(),
             is_older: is_older(role, pod),
-            ..Self::planned(role, namespace.name, labels_of(namespace.object).clone(), labels_of(pod).clone())
+            ..Self::planned(role, namespace.name, labels_of(namespace.object), labels_of(pod))
         }
     }
 
     /// Returns control or the gateways, as they run or as the chart would install them.
     fn component(role: Role, name: &str, namespaces: &[ScopedNamespace<'a>]) -> Self {
-        let namespace_labels = json!({ "kubernetes.io/metadata.name": SYSTEM_NAMESPACE });
+        let namespace_labels = Labels::from([("kubernetes.io/metadata.name".into(), SYSTEM_NAMESPACE.into())]);
         Self::running_component(role, name, namespaces)
-            .unwrap_or_else(|| Self::planned(role, SYSTEM_NAMESPACE, namespace_labels, component_labels(name)))
+            .unwrap_or_else(|| Self::planned(role, SYSTEM_NAMESPACE, namespace_labels, read(&component_labels(name))))
     }
 
     /// Returns a component of the mesh, if it has a pod.
     fn running_component(role: Role, name: &str, namespaces: &[ScopedNamespace<'a>]) -> Option<Self> {
-        let selector = json!({ "matchLabels": component_labels(name) });
+        let wanted = read(&component_labels(name));
         let system = namespaces.iter().find(|namespace| namespace.name == SYSTEM_NAMESPACE)?;
-        let pod = system.pods.iter().find(|pod| matches(&selector, labels_of(pod)))?;
+        let pod = system.pods.iter().find(|pod| has_labels(&labels_of(pod), &wanted))?;
         Some(Self::of_pod(role, system, pod))
     }
 
     /// Takes note of a Service of its namespace, if the Service selects it.
-    fn add_service(&mut self, service: &Value, is_exported: bool) {
-        let Some(selector) = service.pointer("/spec/selector").and_then(Value::as_object) else { return };
-        if selector.is_empty() || selector.iter().any(|(key, value)| self.labels.get(key) != Some(value)) {
+    fn add_service(&mut self, service: &ServiceSpec, is_exported: bool) {
+        if !service.selector.as_ref().is_some_and(|wanted| !wanted.is_empty() && has_labels(&self.labels, wanted)) {
             return;
         }
         self.is_exported |= is_exported;
-        let ports = list_at(service, "/spec/ports").iter().filter(|port| is_tcp(port));
-        for target in ports.filter_map(|port| port.get("targetPort").or_else(|| port.get("port"))) {
-            let named = self.ports.iter().find(|(name, _)| target.as_str() == Some(*name)).map(|(_, number)| *number);
-            let Some(number) = target.as_u64().or(named) else { continue };
-            self.ports.push(("", number));
+        for port in list(&service.ports).iter().filter(|port| is_tcp(&port.protocol)) {
+            let number = match &port.target_port {
+                None => Some(port.port),
+                Some(IntOrString::Int(number)) => Some(*number),
+                Some(IntOrString::String(target)) => {
+                    self.ports.iter().find(|(name, _)| name == target).map(|(_, number)| *number)
+                }
+            };
+            let Some(number) = number else { continue };
+            self.ports.push((String::new(), number));
             if is_exported {
                 self.exported_ports.extend(u16::try_from(number).ok());
             }
@@ -152,7 +167,7 @@ impl<'a> Workloads<'a> {
     pub fn new(network: Network<'a>, namespaces: &[ScopedNamespace<'a>]) -> Self {
         let policies = by_namespace(network.policies);
         let services = by_namespace(network.services);
-        let key = |object: &'a Value| (text_at(object, "/metadata/namespace"), text_at(object, "/metadata/name"));
+        let key = |object: &'a Value| (namespace_of(object), name_of(object));
         let exports: BTreeSet<_> = network.exports.iter().map(key).collect();
         let control = Workload::component(Role::Control, "control", namespaces);
         let mut proxies = BTreeMap::new();
@@ -161,7 +176,8 @@ impl<'a> Workloads<'a> {
             workloads.extend(planned(namespace, policies.get(namespace.name).map_or(&[], Vec::as_slice)));
             for service in services.get(namespace.name).into_iter().flatten() {
                 let is_exported = exports.contains(&key(service)) || is_global(service) || is_global(namespace.object);
-                workloads.iter_mut().for_each(|workload| workload.add_service(service, is_exported));
+                let spec = read::<Service>(service).spec.unwrap_or_default();
+                workloads.iter_mut().for_each(|workload| workload.add_service(&spec, is_exported));
             }
             workloads.iter_mut().for_each(|workload| workload.is_older |= control.is_older);
             if !workloads.is_empty() {
@@ -202,20 +218,19 @@ pub fn component_labels(name: &str) -> Value {
     json!({ "app.kubernetes.io/name": "isthmus", "app.kubernetes.io/component": name })
 }
 
-/// Returns true if a port of a container, a Service or a rule is for TCP.
-pub fn is_tcp(port: &Value) -> bool {
-    port.get("protocol").is_none_or(|protocol| protocol == "TCP")
+/// Returns true if the protocol of a port is TCP, which is the default.
+pub fn is_tcp(protocol: &Option<String>) -> bool {
+    protocol.as_ref().is_none_or(|protocol| protocol == "TCP")
 }
 
 /// Returns true if the tag of the mesh's image in a pod names a release before 0.4.0.
 fn is_older(role: Role, pod: &Value) -> bool {
-    let image = if role.is_application() { sidecar_image(pod) } else { Some(text_at(pod, "/spec/containers/0/image")) };
+    let image = if role.is_application() { sidecar_image(pod).map(String::from) } else { Some(first_image(pod)) };
     image.is_some_and(|image| [":0.2.", ":0.3."].iter().any(|tag| image.contains(tag)))
 }
 
 fn is_global(object: &Value) -> bool {
-    let value = |map: &str| object.pointer(map)?.get(GLOBAL_ANNOTATION)?.as_str();
-    value("/metadata/annotations").or_else(|| value("/metadata/labels")) == Some("true")
+    annotation_of(object, GLOBAL_ANNOTATION).unwrap_or(label_of(object, GLOBAL_ANNOTATION)) == "true"
 }
 
 fn running<'a>(namespace: &ScopedNamespace<'a>) -> Vec<Workload<'a>> {
@@ -226,7 +241,7 @@ fn running<'a>(namespace: &ScopedNamespace<'a>) -> Vec<Workload<'a>> {
     let distinct = sidecars
         .chain(ambient)
         .chain(edge_proxies)
-        .filter(|(role, pod)| seen.insert((labels_of(pod).to_string(), is_older(*role, pod))));
+        .filter(|(role, pod)| seen.insert((labels_of(pod), is_older(*role, pod))));
     distinct.map(|(role, pod)| Workload::of_pod(role, namespace, pod)).collect()
 }
 
@@ -236,21 +251,22 @@ fn planned<'a>(namespace: &ScopedNamespace<'a>, policies: &[&Value]) -> Vec<Work
         return vec![];
     }
     let role = if namespace.is_injected { Role::Sidecar } else { Role::Ambient };
-    let mut selectors = vec![&Value::Null];
-    for policy in policies {
-        let rules = list_at(policy, "/spec/ingress").iter().chain(list_at(policy, "/spec/egress"));
-        let peers = rules.flat_map(|rule| list_at(rule, "/from").iter().chain(list_at(rule, "/to")));
-        let local = peers.filter(|peer| peer.get("namespaceSelector").is_none());
-        selectors.extend(local.chain(policy.get("spec")).filter_map(|owner| owner.get("podSelector")));
+    let mut selectors = vec![LabelSelector::default()];
+    for spec in policies.iter().filter_map(|policy| read::<NetworkPolicy>(policy).spec) {
+        let sources = spec.ingress.into_iter().flatten().flat_map(|rule| rule.from);
+        let peers = sources.chain(spec.egress.into_iter().flatten().flat_map(|rule| rule.to)).flatten();
+        let local = peers.filter(|peer| peer.namespace_selector.is_none());
+        selectors.extend(local.filter_map(|peer| peer.pod_selector).chain(spec.pod_selector));
     }
-    selectors.retain(|selector| !namespace.pods.iter().any(|pod| matches(selector, labels_of(pod))));
+    let existing: Vec<_> = namespace.pods.iter().copied().map(labels_of).collect();
+    selectors.retain(|selector| !existing.iter().any(|labels| matches(selector, labels)));
     let mut seen = BTreeSet::new();
-    let mut examples: Vec<_> = selectors.into_iter().map(example_labels).collect();
-    examples.retain(|labels| seen.insert(labels.to_string()));
+    let mut examples: Vec<_> = selectors.iter().map(example_labels).collect();
+    examples.retain(|labels| seen.insert(labels.clone()));
     // A pod without labels stands in only where the policies name no other.
     if examples.len() > 1 {
-        examples.retain(|labels| *labels != json!({}));
+        examples.retain(|labels| !labels.is_empty());
     }
-    let workload = |labels| Workload::planned(role, namespace.name, labels_of(namespace.object).clone(), labels);
+    let workload = |labels| Workload::planned(role, namespace.name, labels_of(namespace.object), labels);
     examples.into_iter().map(workload).collect()
 }

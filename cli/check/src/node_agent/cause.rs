@@ -5,12 +5,16 @@ use std::mem::discriminant;
 use isthmus_access::{
     json::{list_at, text_at},
     node_agents::{DAEMON_SET, is_serving},
+    pods::is_deleted,
 };
 use isthmus_mesh::{name::SYSTEM_NAMESPACE, ports};
 use serde_json::Value;
 
 use super::report::Report;
-use crate::finding::shorten;
+use crate::{
+    finding::shorten,
+    objects::{list, name_of, status_of, text, uid_of, waiting_reason},
+};
 
 /// Why a pod is not captured. `agent` is the name of the agent's pod.
 #[derive(Debug)]
@@ -54,13 +58,13 @@ impl<'a> Cause<'a> {
         if !is_serving(agent) {
             return Self::NotReady(agent);
         }
-        let agent = text_at(agent, "/metadata/name");
+        let agent = name_of(agent);
         let rows = match report.map(|report| &report.pods) {
             None => return Self::NotAsked { agent },
             Some(Err(error)) => return Self::NoAnswer { agent, error },
             Some(Ok(rows)) => list_at(rows, ""),
         };
-        let uid = text_at(pod, "/metadata/uid");
+        let uid = uid_of(pod);
         let Some(row) = rows.iter().find(|row| text_at(row, "/uid") == uid) else { return Self::Unknown { agent } };
         match text_at(row, "/state") {
             "failed" => Self::Failed { agent, error: text_at(row, "/error") },
@@ -80,7 +84,7 @@ impl<'a> Cause<'a> {
         match self {
             Self::NoAgent => "no agent runs on that node".into(),
             Self::NotReady(agent) => {
-                format!("the agent {} is not ready ({})", text_at(agent, "/metadata/name"), unready_reason(agent))
+                format!("the agent {} is not ready ({})", name_of(agent), unready_reason(agent))
             }
             Self::NotAsked { agent } => format!("the agent {agent} is ready, and was not asked for the cause"),
             Self::NoAnswer { agent, error } => format!("the agent {agent} does not answer: {}", shorten(error)),
@@ -106,7 +110,7 @@ impl<'a> Cause<'a> {
                 if let Some(remedy) = crate::image_pull::remedy(agent) {
                     return remedy;
                 }
-                let agent = text_at(agent, "/metadata/name");
+                let agent = name_of(agent);
                 format!(
                     "{} and `kubectl describe pod`; {reach_control}. If its sandbox fails in isthmus-cni, delete that entry \
                      from the node's .conflist",
@@ -128,17 +132,18 @@ impl<'a> Cause<'a> {
 }
 
 fn unready_reason(agent: &Value) -> String {
-    if agent.pointer("/metadata/deletionTimestamp").is_some() {
+    if is_deleted(agent) {
         return "it is being deleted".into();
     }
-    let is_unscheduled =
-        |condition: &&Value| text_at(condition, "/type") == "PodScheduled" && text_at(condition, "/status") == "False";
-    if let Some(condition) = list_at(agent, "/status/conditions").iter().find(is_unscheduled) {
-        return format!("it cannot be scheduled: {}", shorten(text_at(condition, "/message")));
+    let status = status_of(agent);
+    if let Some(condition) =
+        list(&status.conditions).iter().find(|it| it.type_ == "PodScheduled" && it.status == "False")
+    {
+        return format!("it cannot be scheduled: {}", shorten(text(&condition.message)));
     }
     // With ambient mode the pod has two containers, and either keeps it from being ready.
-    let mut reasons = list_at(agent, "/status/containerStatuses").iter().map(|it| text_at(it, "/state/waiting/reason"));
-    match (reasons.find(|reason| !reason.is_empty()).unwrap_or_default(), text_at(agent, "/status/phase")) {
+    let mut reasons = list(&status.container_statuses).iter().map(waiting_reason);
+    match (reasons.find(|reason| !reason.is_empty()).unwrap_or_default(), text(&status.phase)) {
         ("", "Running") => "it has no list of pods from control yet, or its node is down".into(),
         ("", "Failed" | "Succeeded") => "it has ended".into(),
         ("", _) => "it has not started yet".into(),
