@@ -194,6 +194,15 @@ impl SingleActiveServices {
             && (!self.is_settled && now_ms >= SETTLE_MS || self.liveness != health.liveness(now_ms))
     }
 
+    /// Returns true if the policy of a single-active service allows a cluster, and another cluster is active. The tiers
+    /// exclude such a cluster too, although no constraint rules it out.
+    pub(crate) fn is_standby(&self, name: &ServiceName, cluster: &ClusterName) -> bool {
+        let is_other =
+            self.services.get(name).is_some_and(|service| service.is_in_force() && service.active() != cluster);
+        let mut allowed = self.compiled.get(name).into_iter().flat_map(|failover| failover.tier_list.clusters());
+        is_other && allowed.any(|one| one.name == *cluster)
+    }
+
     /// Returns the problems for `isthmus status` and the dashboard.
     pub(crate) fn problems(&self) -> Vec<ReportedProblem> {
         self.in_force().flat_map(|(_, service)| service.problems()).collect()
@@ -265,21 +274,13 @@ fn only_active(failover: &ServiceFailover, active: &ClusterName) -> ServiceFailo
     for tier in &mut list.tiers {
         tier.name = "active".into();
         for standby in tier.clusters.extract_if(.., |cluster| cluster.name != *active) {
-            list.excluded.insert(standby.name, format!("{STANDBY}, and {active} is the active cluster"));
+            list.excluded.insert(standby.name, format!("it is a standby, and {active} is the active cluster"));
         }
         // A weight of 0 in the policy must not leave the service without a cluster.
         tier.clusters.iter_mut().for_each(|cluster| cluster.weight = 1);
     }
     list.tiers.retain(|tier| !tier.clusters.is_empty());
     restricted
-}
-
-/// How the reason begins for which a standby is excluded.
-const STANDBY: &str = "it is a standby";
-
-/// Returns true if a cluster is excluded from a service as a standby, and not by a constraint.
-pub(crate) fn is_standby_reason(reason: &str) -> bool {
-    reason.starts_with(STANDBY)
 }
 
 #[cfg(test)]
@@ -349,6 +350,29 @@ mod tests {
         let mut after = SingleActiveServices::from_saved(before.saved().clone());
         advance(&mut after, ActiveClusters::default(), &[]);
         assert_eq!(after.fences().services[&name].record, decided_for_west());
+    }
+
+    #[test]
+    fn a_cluster_that_a_constraint_excludes_is_no_standby() {
+        let name: ServiceName = "shop/db".parse().unwrap();
+        let mut services = SingleActiveServices::default();
+        advance(&mut services, ActiveClusters([(name.clone(), decided_for_west().into())].into()), &["shop/db"]);
+        let allowed = |name: &str| TierCluster {
+            name: name.parse().unwrap(),
+            weight: 1,
+            healthy: 1,
+            total: 1,
+            capacity: None,
+            limit: None,
+        };
+        let tier = Tier { name: String::new(), clusters: vec![allowed("east"), allowed("west")] };
+        let list =
+            TierList { tiers: vec![tier], excluded: [("north".parse().unwrap(), "it is a standby".into())].into() };
+        services
+            .compiled
+            .insert(name.clone(), ServiceFailover { tier_list: list.into(), ..ServiceFailover::default() });
+        let standbys = ["east", "west", "north"].map(|cluster| services.is_standby(&name, &cluster.parse().unwrap()));
+        assert_eq!(standbys, [true, false, false]);
     }
 
     #[test]

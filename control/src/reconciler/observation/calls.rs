@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_dashboard::summary::Traffic;
+use isthmus_dashboard::summary::{Traffic, internal::FlowCounts};
 use isthmus_mesh::failover::service_forecast::{Caller, ServiceForecast};
 
 /// The callers of each service, with the number of their requests.
@@ -12,7 +12,7 @@ pub(super) struct Calls(BTreeMap<String, BTreeMap<String, f64>>);
 impl Calls {
     pub(super) fn new(traffic: &Traffic) -> Self {
         let mut calls = Self::default();
-        for (key, counts) in traffic.flows().filter(|(_, counts)| counts.total() > 0) {
+        for FlowCounts { key, counts, .. } in traffic.each_flow().filter(|flow| flow.counts.total() > 0) {
             let callers = calls.0.entry(key.service.to_owned()).or_default();
             *callers.entry(key.caller.to_owned()).or_default() += counts.total() as f64;
         }

@@ -68,7 +68,7 @@ impl LastCatalog {
     /// Notes the services that were called in a window.
     pub(super) fn record_calls(&mut self, traffic: &Traffic, now_ms: u64) {
         self.called_at.retain(|_, at_ms| now_ms.saturating_sub(*at_ms) < USE_MS);
-        for service in traffic.flows().filter_map(|(key, _)| key.service.parse().ok()) {
+        for service in traffic.each_flow().filter_map(|flow| flow.key.service.parse().ok()) {
             self.has_new_calls |= self.called_at.insert(service, now_ms).is_none();
         }
     }

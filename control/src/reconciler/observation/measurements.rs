@@ -7,13 +7,16 @@ use isthmus_dashboard::{
     api::RefusedConnection,
     clip,
     series::Resolution,
-    summary::{Counts, Declines, FlowKey, FlowTable, GuardEffect, MAX_REFUSALS, Rejections, Review, Traffic},
+    summary::{
+        Counts, Declines, FlowKey, FlowTable, GuardEffect, MAX_REFUSALS, Rejections, Review, Traffic,
+        internal::FlowCounts,
+    },
 };
 use isthmus_mesh::name::{ClusterName, ServiceName};
 use isthmus_wire::feed::{RefusedConnections, Report, ServiceLoadReport, TransferReport, guard_failure::Effect};
 
 use super::Window;
-use crate::{api::FailoverRow, clients::Role, failover::single_active::is_standby_reason, reconciler::Reconciler};
+use crate::{api::FailoverRow, clients::Role, reconciler::Reconciler};
 
 /// How long a refusal is listed.
 const REFUSAL_RETENTION_MS: u64 = 24 * 3_600_000;
@@ -104,7 +107,8 @@ impl Reconciler {
         };
         for load in &report.services {
             let key = FlowKey { caller: &caller, service: &load.service, cluster: &load.cluster };
-            measurements.flows.add_with_rejections(key, &counts(load), rejections(load), || {
+            let flow = FlowCounts { key, counts: &counts(load), rejections: rejections(load) };
+            measurements.flows.record(flow, || {
                 let is_local = ["", self.settings.cluster.as_str()].contains(&key.cluster);
                 is_known(key.service) && (is_local || peer(key.cluster).is_some())
             });
@@ -127,16 +131,16 @@ impl Reconciler {
 
     /// Returns each service and cluster with requests in a window, or with open connections, that constraints rule out.
     fn ruled_out(&self, traffic: &Traffic) -> Vec<(String, String)> {
-        let called = traffic.flows().filter(|(_, counts)| counts.total() > 0);
-        let called = called.filter_map(|(key, _)| Some((key.service.parse().ok()?, key.cluster.parse().ok()?)));
+        let called = traffic.each_flow().filter(|flow| flow.counts.total() > 0);
+        let called = called.filter_map(|flow| Some((flow.key.service.parse().ok()?, flow.key.cluster.parse().ok()?)));
         let mut used: BTreeSet<(ServiceName, ClusterName)> = called.collect();
         for (service, clusters) in self.failover.connections.totals() {
             used.extend(clusters.into_keys().map(|cluster| (service.clone(), cluster)));
         }
         used.retain(|(service, cluster)| {
-            let reason =
-                self.compiled.failover_by_service.get(service).and_then(|one| one.tier_list.excluded.get(cluster));
-            reason.is_some_and(|reason| !is_standby_reason(reason))
+            let failover = self.compiled.failover_by_service.get(service);
+            let is_excluded = failover.is_some_and(|failover| failover.tier_list.excluded.contains_key(cluster));
+            is_excluded && !self.failover.single_active.is_standby(service, cluster)
         });
         used.into_iter().map(|(service, cluster)| (service.to_string(), cluster.to_string())).collect()
     }
@@ -234,11 +238,13 @@ fn rejections(load: &ServiceLoadReport) -> Rejections {
 
 fn spilled_parts(traffic: &Traffic) -> BTreeMap<String, BTreeMap<String, f64>> {
     let mut totals = BTreeMap::<&str, f64>::new();
-    for (key, counts) in traffic.flows() {
+    for FlowCounts { key, counts, .. } in traffic.each_flow() {
         *totals.entry(key.service).or_default() += counts.total() as f64;
     }
     let mut parts = BTreeMap::<String, BTreeMap<String, f64>>::new();
-    for (key, counts) in traffic.flows().filter(|(key, counts)| counts.spilled > 0 && !key.cluster.is_empty()) {
+    for FlowCounts { key, counts, .. } in
+        traffic.each_flow().filter(|flow| flow.counts.spilled > 0 && !flow.key.cluster.is_empty())
+    {
         let Some(total) = totals.get(key.service).filter(|total| **total > 0.0) else { continue };
         let part = parts.entry(key.service.to_owned()).or_default().entry(key.cluster.to_owned()).or_default();
         *part += counts.spilled.min(counts.total()) as f64 / total;
