@@ -8,7 +8,9 @@
 
 mod capture_events;
 mod downgrade;
+mod further;
 mod hello;
+mod part;
 mod pod_namespaces;
 mod progress;
 mod scoped;
@@ -25,7 +27,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::{downgrade::OldForms, session::Session};
+use self::session::Session;
 use crate::reconciler::Handle;
 
 /// The largest message of a client. The hello of an ingress lists each of its routes and keys, in about 100 bytes.
@@ -38,7 +40,6 @@ pub struct Service {
     trust_domain: TrustDomain,
     drain: Drain,
     turns: Arc<Semaphore>,
-    old_forms: OldForms,
     /// The queue of Kubernetes Events. `None` on hosts.
     events: Option<mpsc::Sender<Event>>,
 }
@@ -47,7 +48,7 @@ impl Service {
     /// Creates the service for the clients of one trust domain.
     #[must_use]
     pub fn new(reconciler: Handle, trust_domain: TrustDomain, drain: Drain) -> Self {
-        Self { reconciler, trust_domain, drain, turns: turn::turns(), old_forms: OldForms::default(), events: None }
+        Self { reconciler, trust_domain, drain, turns: turn::turns(), events: None }
     }
 
     /// Writes what node agents report about their pods into this queue.

@@ -220,14 +220,14 @@ fn serve(
 fn dump_snapshot(snapshot: &Snapshot, heartbeat: Option<&WireResource>) -> serde_json::Value {
     let mut resources: Vec<_> = snapshot.resources().collect();
     resources.sort_by_key(|resource| &resource.key);
-    let heartbeat = heartbeat.and_then(|one| {
+    let encoded = snapshot.further().values().chain(heartbeat).filter_map(|one| {
         let resource: serde_json::Value = serde_json::from_slice(&one.body).ok()?;
         Some(serde_json::json!({ "key": one.key, "version": one.version, "resource": resource }))
     });
     let resources: Vec<_> = resources
         .into_iter()
         .map(|one| serde_json::json!({ "key": *one.key, "version": one.version, "resource": one.resource }))
-        .chain(heartbeat)
+        .chain(encoded)
         .collect();
     serde_json::json!({ "run": CONTENT_RUN, "version": snapshot.version, "resources": resources })
 }

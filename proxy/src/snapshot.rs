@@ -56,16 +56,20 @@ use std::{
 use isthmus_mesh::{
     failover_policy::WhenNothingHealthy,
     family::Families,
+    feed::internal::further::FurtherKind,
     model::{
         ConnectionRules, Drained, Endpoints, Mesh, Resource, Service, SidecarScope, UdpTargets, Workload,
-        internal::FederationFacts,
+        internal::InboundPools,
     },
     name::{EndpointId, HostScope, ServiceName},
     persistent_map::PersistentMap,
-    public_dns::{Steering, SteeringMember},
-    request::{external_hosts::ExternalHosts, ingress::Withdrawal, route::RouteTable, spill::Experience},
+    request::{external_hosts::ExternalHosts, route::RouteTable, spill::Experience},
 };
-use isthmus_runtime::{config::Common, dns::ExternalAddresses, feed::Body};
+use isthmus_runtime::{
+    config::Common,
+    dns::ExternalAddresses,
+    feed::{Body, internal::FurtherResources},
+};
 use parking_lot::Mutex;
 
 use self::{
@@ -220,6 +224,9 @@ pub(crate) struct Snapshot {
     context: Arc<Context>,
     /// The resources that belong to no service, by key.
     others: PersistentMap<Arc<str>, Body>,
+    further: FurtherResources,
+    /// What the Sidecar objects of the workload's namespace and of the mesh say, by the origin of their scopes.
+    pub(crate) inbound_pools: Arc<BTreeMap<String, InboundPools>>,
     /// True once the feed was complete.
     pub(crate) synced: bool,
     /// Counts the updates that changed services, endpoints or settings, and not only where requests go.
@@ -247,6 +254,8 @@ impl Snapshot {
             scope: Arc::default(),
             context: Arc::new(Context::new(common, workers)),
             others: PersistentMap::default(),
+            further: FurtherResources::default(),
+            inbound_pools: Arc::default(),
             synced: false,
             generation: 0,
             names_version: 0,
@@ -266,19 +275,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns the hosts for which a drain of the local cluster counts.
-    pub(crate) fn withdrawal(&self) -> Withdrawal {
-        self.others.get(Drained::KEY).and_then(|body| serde_json::from_slice(&body.json()).ok()).unwrap_or_default()
-    }
-
-    /// Returns what control has learned from the federation. A control plane before 0.6.0 tells nothing.
-    pub(crate) fn federation_facts(&self) -> FederationFacts {
-        self.others.get(Drained::KEY).and_then(|body| serde_json::from_slice(&body.json()).ok()).unwrap_or_default()
-    }
-
-    /// Returns the public zone of the local cluster.
-    pub(crate) fn public_dns(&self) -> Option<Steering> {
-        serde_json::from_slice::<SteeringMember>(&self.others.get(Drained::KEY)?.json()).ok()?.public_dns
+    /// Reads the resource of a further kind that all namespaces get. That parses it, so it is not for the path of a request.
+    pub(crate) fn further<K: FurtherKind>(&self) -> Option<K> {
+        self.further.get(None)
     }
 
     /// Returns which open connections to a service are closed.
@@ -349,7 +348,7 @@ impl Snapshot {
     /// Returns all resources as control encoded them, by key.
     pub(crate) fn resources(&self) -> BTreeMap<String, Body> {
         let bodies = self.services.iter().flat_map(|entry| entry.inputs.bodies()).chain(self.others.values());
-        let bodies = bodies.chain(self.workloads.bodies()).chain(self.istio.bodies());
+        let bodies = bodies.chain(self.workloads.bodies()).chain(self.istio.bodies()).chain(self.further.bodies());
         bodies.map(|body| (body.key().to_owned(), body.clone())).collect()
     }
 }
@@ -363,6 +362,12 @@ pub(crate) mod tests {
     pub(crate) fn upsert(resource: Resource) -> Upsert {
         let body = super::Body::encode(&resource).unwrap();
         Upsert { key: resource.key().into(), version: 1, resource, body }
+    }
+
+    /// Returns the resources of a feed that has one resource of a further kind.
+    pub(crate) fn further(resource: &impl super::FurtherKind) -> super::FurtherResources {
+        let (key, json) = isthmus_mesh::feed::internal::further::encode(resource).unwrap();
+        [super::Body::new(&key, &json)].into_iter().collect()
     }
 
     /// Returns the configuration of a sidecar in the cluster `local`.

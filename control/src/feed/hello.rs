@@ -9,28 +9,26 @@ use tonic::Status;
 
 use crate::clients::Role;
 
+/// The oldest wire version that the feed serves, which came with release 0.4.0.
+const OLDEST_VERSION: u32 = 3;
+
 /// Returns the role of the caller.
 ///
 /// # Errors
 /// Fails if the caller supports no common version, has an invalid name, or is not what it says.
 pub(super) fn role_of(hello: &Hello, identity: &SpiffeId) -> Result<Role, Status> {
-    let supported = isthmus_wire::WIRE_VERSIONS;
-    if hello.wire_max < *supported.start() || hello.wire_min > *supported.end() {
-        let reason = format!(
-            "the caller supports wire versions {} to {}, this control {} to {}",
-            hello.wire_min,
-            hello.wire_max,
-            supported.start(),
-            supported.end()
-        );
-        return Err(Status::failed_precondition(reason));
-    }
-    // Releases 0.1.0 and 0.2.0 have the same wire version, and only this flag tells them apart.
-    if hello.wire_max == 1 && !hello.reads_traffic_kinds {
+    if hello.wire_max < OLDEST_VERSION {
         return Err(Status::failed_precondition(
-            "the caller runs release 0.1.0, and this control plane serves 0.2.0 and later; restart the caller with a \
-             current image or program",
+            "the caller runs a release before 0.4.0, and this control plane serves 0.4.0 and later; restart the caller \
+             with a current image or program",
         ));
+    }
+    let newest = *isthmus_wire::WIRE_VERSIONS.end();
+    if hello.wire_min > newest {
+        return Err(Status::failed_precondition(format!(
+            "the caller supports wire versions {} to {}, this control {OLDEST_VERSION} to {newest}",
+            hello.wire_min, hello.wire_max,
+        )));
     }
     hello.name.parse::<EndpointId>().map_err(|error| Status::invalid_argument(error.to_string()))?;
     match hello.role() {
@@ -64,12 +62,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_release_is_refused_and_the_second_is_served() {
+    fn releases_before_0_4_0_are_refused_with_advice() {
         let identity = "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap();
         let role = WireRole::Proxy.into();
-        let first = Hello { wire_min: 1, wire_max: 1, role, name: "a".into(), ..Hello::default() };
-        assert!(role_of(&first, &identity).unwrap_err().message().contains("runs release 0.1.0"));
-        assert_eq!(role_of(&Hello { reads_traffic_kinds: true, ..first }, &identity).unwrap(), Role::Proxy);
+        let of =
+            |wire_max| role_of(&Hello { wire_min: 1, wire_max, role, name: "a".into(), ..Hello::default() }, &identity);
+        for wire_max in [1, 2] {
+            assert!(of(wire_max).unwrap_err().message().contains("before 0.4.0"));
+        }
+        for wire_max in [3, 4, 5] {
+            assert_eq!(of(wire_max).unwrap(), Role::Proxy);
+        }
     }
 
     #[test]
@@ -78,7 +81,7 @@ mod tests {
             let identity = format!("spiffe://east.mesh.test/ns/{account}").parse().unwrap();
             let role = WireRole::NodeAgent.into();
             let hello =
-                Hello { wire_min: 1, wire_max: 2, role, name: "a".into(), node: node.into(), ..Hello::default() };
+                Hello { wire_min: 1, wire_max: 3, role, name: "a".into(), node: node.into(), ..Hello::default() };
             role_of(&hello, &identity).map_err(|status| status.code())
         };
         assert_eq!(role("isthmus-system/sa/node", "n1"), Ok(Role::NodeAgent));
@@ -92,7 +95,7 @@ mod tests {
             let identity = "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap();
             let hello = Hello {
                 wire_min: 1,
-                wire_max: 2,
+                wire_max: 3,
                 role: role.into(),
                 name: "cart.shop".into(),
                 node: "n1".into(),

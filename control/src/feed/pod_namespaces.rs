@@ -11,7 +11,6 @@ use std::{
 
 use isthmus_mesh::model::{NodePod, Resource, Telemetry, filter::Filters, security::Security};
 
-use super::downgrade::Downgrade;
 use crate::reconciler::snapshot_cache::{Snapshot, VersionedResource};
 
 /// Returns the keys of a namespace's resources; `None` stands for the whole mesh.
@@ -50,11 +49,7 @@ impl PodNamespaces {
     }
 
     /// Returns the changes. Each counts as sent once it is taken.
-    pub(super) fn take_changes<'a>(
-        &'a mut self,
-        snapshot: &'a Snapshot,
-        downgrade: &'a Downgrade,
-    ) -> impl Iterator<Item = Change> + 'a {
+    pub(super) fn take_changes<'a>(&'a mut self, snapshot: &'a Snapshot) -> impl Iterator<Item = Change> + 'a {
         let namespaces = snapshot.unbucketed_with(&self.pod_prefix).filter_map(|entry| match entry.resource.as_ref() {
             Resource::NodePod(pod) => Some(Some(pod.namespace.as_str())),
             _ => None,
@@ -67,7 +62,7 @@ impl PodNamespaces {
             self.known.entry(key).or_default();
         }
         self.known.iter_mut().filter_map(move |(key, known)| {
-            let resource = downgrade.resource(snapshot, key);
+            let resource = snapshot.get(key).cloned();
             let version = resource.as_ref().map_or(0, |resource| resource.version);
             let change = || resource.map_or_else(|| Change::Removal(key.clone()), Change::Upsert);
             (known.replace(version) != Some(version)).then(change)

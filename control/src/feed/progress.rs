@@ -4,25 +4,25 @@
 //! One pass over the buckets brings a client up to date. Changes during the pass are the next pass, unless their bucket
 //! was sent after them.
 
-use std::sync::Arc;
-
 use isthmus_mesh::{
     model::{Telemetry, filter::Filters, security::Security},
     name::SpiffeId,
 };
 use isthmus_wire::{
     buckets,
-    feed::{Hello, Resource as WireResource, Role as WireRole},
+    feed::{Hello, Role as WireRole},
 };
 
 use super::{
-    downgrade::{Downgrade, OldForms},
+    downgrade::Downgrade,
+    further::{FURTHER_KINDS_SINCE, Further},
+    part::{Part, size_of},
     pod_namespaces::{Change, PodNamespaces},
     scoped::Scoped,
 };
 use crate::{
     clients::Role,
-    reconciler::snapshot_cache::{Audience, Bucket, Difference, Snapshot, VersionedResource},
+    reconciler::snapshot_cache::{Bucket, ClientKind, Difference, Snapshot},
 };
 
 /// The approximate maximum of resources in one message, in bytes. Each stream keeps a buffer of about this size.
@@ -70,81 +70,44 @@ struct Pass {
 
 /// What a client has.
 pub(super) struct Progress {
-    audience: Audience,
+    kind: ClientKind,
     scoped: Scoped,
+    further: Further,
     /// The keys that are in no bucket and that this client gets: node, telemetry, filters and security. Each has the
     /// client's version. `Some(0)`: it has none. `None`: not known.
     own: Vec<(String, Option<u64>)>,
     /// What a node proxy gets in place of the telemetry, filters and security of one namespace.
     pod_namespaces: Option<PodNamespaces>,
-    downgrade: Downgrade,
+    /// Only an ingress of wire version 3 has one.
+    downgrade: Option<Downgrade>,
     known: Known,
     pass: Option<Pass>,
     /// True if the last message came from a partial snapshot.
     partial: bool,
 }
 
-/// A message for the client.
-#[derive(Debug, Default)]
-pub(super) struct Part {
-    pub(super) upserts: Vec<Arc<VersionedResource>>,
-    pub(super) removals: Vec<String>,
-    pub(super) complete: Vec<u32>,
-    /// The version of the snapshot that the client has once the pass is over.
-    pub(super) version: u64,
-    /// True if this is the first message of its pass.
-    pub(super) first: bool,
-    /// True if the client is up to date with `version` after this message.
-    pub(super) last: bool,
-    bytes: usize,
-}
-
-impl Part {
-    pub(super) fn is_empty(&self) -> bool {
-        self.upserts.is_empty() && self.removals.is_empty() && self.complete.is_empty()
-    }
-
-    fn add(&mut self, bucket: usize, difference: Difference) {
-        self.bytes += size_of(&difference);
-        self.upserts.extend(difference.upserts);
-        self.removals.extend(difference.removals.iter().map(ToString::to_string));
-        self.complete.extend(difference.complete.then(|| u32::try_from(bucket).unwrap_or(u32::MAX)));
-    }
-
-    /// Returns the resources as they are sent.
-    pub(super) fn wire_resources(&self) -> Vec<WireResource> {
-        let encode = |resource: &Arc<VersionedResource>| WireResource {
-            key: resource.key.to_string(),
-            version: resource.version,
-            body: resource.json.clone(),
-        };
-        self.upserts.iter().map(encode).collect()
-    }
-}
-
-fn size_of(difference: &Difference) -> usize {
-    let upserts: usize = difference.upserts.iter().map(|resource| resource.key.len() + resource.json.len()).sum();
-    upserts + difference.removals.iter().map(|key| key.len()).sum::<usize>()
-}
-
 impl Progress {
     /// Returns what a client has when it connects.
-    pub(super) fn new(role: Role, identity: &SpiffeId, mut hello: Hello, old_forms: OldForms) -> Self {
+    pub(super) fn new(role: Role, identity: &SpiffeId, mut hello: Hello) -> Self {
         let is_sidecar = role == Role::Proxy && hello.role() != WireRole::AmbientPod;
         let is_ingress = hello.role() == WireRole::Ingress;
         let pod_namespaces =
             (role == Role::NodeProxy).then(|| PodNamespaces::new(&hello.node, &mut hello.scoped_versions));
+        let mut further = Further::new(&mut hello.scoped_versions);
         let Hello { wire_max, versions, run, node, digests, scoped_versions, .. } = hello;
-        let downgrade = Downgrade::new(wire_max, old_forms);
-        let (audience, scoped) = match role {
-            Role::Proxy if is_sidecar => (downgrade.proxies(), Scoped::new(identity, is_ingress, scoped_versions)),
-            Role::Proxy => (Audience::NodeAgents, Scoped::of_ambient_pod(identity, scoped_versions)),
-            Role::Gateway => match downgrade.gateways() {
-                Audience::Gateways => (Audience::Gateways, Scoped::of_gateway(scoped_versions)),
-                older => (older, Scoped::default()),
-            },
-            Role::NodeProxy => (downgrade.proxies(), Scoped::of_node_proxy(&node, scoped_versions)),
-            Role::NodeAgent => (Audience::NodeAgents, Scoped::of_node_agent(&node, scoped_versions)),
+        let reads_further = wire_max >= FURTHER_KINDS_SINCE;
+        if reads_further && is_sidecar {
+            further.serve_sidecar(identity.namespace(), is_ingress);
+        } else if reads_further && role == Role::NodeProxy {
+            further.serve_node_proxy();
+        }
+        let downgrade = (is_ingress && !reads_further).then(Downgrade::default);
+        let (kind, scoped) = match role {
+            Role::Proxy if is_sidecar => (ClientKind::Proxies, Scoped::new(identity, is_ingress, scoped_versions)),
+            Role::Proxy => (ClientKind::NodeAgents, Scoped::of_ambient_pod(identity, scoped_versions)),
+            Role::Gateway => (ClientKind::Gateways, Scoped::of_gateway(scoped_versions)),
+            Role::NodeProxy => (ClientKind::Proxies, Scoped::of_node_proxy(&node, scoped_versions)),
+            Role::NodeAgent => (ClientKind::NodeAgents, Scoped::of_node_agent(&node, scoped_versions)),
         };
         let has_content_versions = run == buckets::CONTENT_RUN;
         let known = if digests.len() == buckets::COUNT && has_content_versions {
@@ -162,8 +125,9 @@ impl Progress {
             is_sidecar.then(|| [scopes.map(Telemetry::key), scopes.map(Filters::key), scopes.map(Security::key)]);
         let own = node.into_iter().chain(of_namespace.into_iter().flatten().flatten()).map(|key| (key, None)).collect();
         Self {
-            audience,
+            kind,
             scoped,
+            further,
             own,
             pod_namespaces,
             downgrade,
@@ -175,7 +139,7 @@ impl Progress {
 
     /// Adds resources that the client asks for.
     pub(super) fn subscribe(&mut self, keys: Vec<String>) {
-        if matches!(self.audience, Audience::Proxies | Audience::ProxiesWithoutSpillRules) {
+        if self.kind == ClientKind::Proxies {
             self.scoped.subscribe(keys);
         }
     }
@@ -199,6 +163,16 @@ impl Progress {
 
     /// Returns the next message; `None` if the client has everything.
     pub(super) fn next_part(&mut self, snapshot: &Snapshot) -> Option<Part> {
+        let mut part = self.continue_pass(snapshot)?;
+        self.further.add_changes(snapshot, &mut part);
+        if let Some(downgrade) = &mut self.downgrade {
+            downgrade.adapt(snapshot, &mut part);
+        }
+        Some(part)
+    }
+
+    /// Returns the next message of the current pass, or the first one of a new pass.
+    fn continue_pass(&mut self, snapshot: &Snapshot) -> Option<Part> {
         let has_version = matches!(&self.known, Known::Versions(known) if known.first == snapshot.version);
         if self.pass.is_none() && has_version && !self.scoped.has_new_subscription() {
             return None;
@@ -234,12 +208,12 @@ impl Progress {
     /// Returns what the client lacks of a bucket.
     fn difference(&self, index: usize, bucket: &Bucket) -> Difference {
         match &self.known {
-            Known::Versions(known) => bucket.changes_since(known.of(index), self.audience),
+            Known::Versions(known) => bucket.changes_for(known.of(index), self.kind),
             Known::Digests(known) => match known.get(index).copied().unwrap_or(UNKNOWN) {
-                known if known == bucket.digest(self.audience) => Difference::default(),
+                known if known == bucket.digest_for(self.kind) => Difference::default(),
                 // The client has nothing in this bucket that it could have to remove.
-                0 => Difference { complete: false, ..bucket.whole(self.audience) },
-                _ => bucket.whole(self.audience),
+                0 => Difference { complete: false, ..bucket.whole_for(self.kind) },
+                _ => bucket.whole_for(self.kind),
             },
         }
     }
@@ -247,7 +221,7 @@ impl Progress {
     /// Adds what has changed in the namespaces of a node's pods. Returns false if the message is full.
     fn add_pod_namespaces(&mut self, snapshot: &Snapshot, part: &mut Part) -> bool {
         let Some(namespaces) = &mut self.pod_namespaces else { return true };
-        for change in namespaces.take_changes(snapshot, &self.downgrade) {
+        for change in namespaces.take_changes(snapshot) {
             match change {
                 Change::Upsert(resource) => {
                     part.bytes += resource.json.len();
@@ -267,8 +241,8 @@ impl Progress {
 
     /// Adds the scoped resources that have changed. Returns false if the message is full.
     fn add_scoped(&mut self, snapshot: &Snapshot, part: &mut Part) -> bool {
-        self.scoped.find_changes(snapshot, &self.downgrade);
-        while let Some(resource) = self.scoped.next_upsert(snapshot, &self.downgrade) {
+        self.scoped.find_changes(snapshot);
+        while let Some(resource) = self.scoped.next_upsert(snapshot) {
             if part.bytes > MAX_MESSAGE_BYTES {
                 return false;
             }
@@ -283,7 +257,7 @@ impl Progress {
     /// Adds the resources outside the buckets that have changed.
     fn add_own(&mut self, snapshot: &Snapshot, part: &mut Part) {
         for (key, known) in &mut self.own {
-            let resource = self.downgrade.resource(snapshot, key);
+            let resource = snapshot.get(key).cloned();
             let version = Some(resource.as_ref().map_or(0, |resource| resource.version));
             if std::mem::replace(known, version) != version {
                 part.removals.extend(resource.is_none().then(|| key.clone()));

@@ -17,7 +17,6 @@ use isthmus_mesh::{
     persistent_map::PersistentMap,
 };
 
-use super::downgrade::Downgrade;
 use crate::reconciler::snapshot_cache::{Snapshot, VersionedResource};
 
 /// The most subscriptions of one stream. Further ones are ignored.
@@ -124,7 +123,7 @@ impl Scoped {
     }
 
     /// Finds the keys that [`Self::next_upsert`] has to look at.
-    pub(super) fn find_changes(&mut self, snapshot: &Snapshot, downgrade: &Downgrade) {
+    pub(super) fn find_changes(&mut self, snapshot: &Snapshot) {
         let all = snapshot.unbucketed();
         let compared = self.compared.take();
         let keys: Vec<&str> = match &compared {
@@ -136,15 +135,15 @@ impl Scoped {
                 self.prefixes.iter().flat_map(|prefix| all.with_prefix(prefix)).map(|(key, _)| &**key).collect()
             }
         };
-        self.due.extend(keys.into_iter().map(|key| downgrade.key(key).to_owned()));
+        self.due.extend(keys.into_iter().map(str::to_owned));
         self.compared = (self.known.len().max(self.due.len()) > MAX_LISTED).then(|| all.clone());
     }
 
     /// Returns a resource that the client lacks. It returns the same resource until that is marked as sent.
-    pub(super) fn next_upsert(&mut self, snapshot: &Snapshot, downgrade: &Downgrade) -> Option<Arc<VersionedResource>> {
+    pub(super) fn next_upsert(&mut self, snapshot: &Snapshot) -> Option<Arc<VersionedResource>> {
         while let Some(key) = self.due.pop_first() {
             self.gone.remove(&key);
-            let resource = if self.gets(&key) { downgrade.resource(snapshot, &key) } else { None };
+            let resource = if self.gets(&key) { snapshot.get(&key).cloned() } else { None };
             match resource {
                 Some(resource) if self.known.get(&key) != Some(&resource.version) => {
                     self.due.insert(key);

@@ -16,7 +16,8 @@ use tonic::{Status, Streaming};
 use super::{
     Service, capture_events,
     hello::{role_of, served_by},
-    progress::{Part, Progress},
+    part::Part,
+    progress::Progress,
     turn::Turn,
 };
 use crate::{
@@ -88,7 +89,7 @@ impl Session {
         mut requests: Streaming<FeedRequest>,
         out: Responses,
     ) -> Result<(), Status> {
-        let Service { reconciler, turns, old_forms, events, drain, .. } = service;
+        let Service { reconciler, turns, events, drain, .. } = service;
         let first = tokio::time::timeout(HELLO_TIMEOUT, requests.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("the stream sent no hello in time"))??;
         let Some(FeedRequest { request: Some(feed_request::Request::Hello(hello)) }) = first else {
@@ -108,7 +109,7 @@ impl Session {
             is_ambient: served_by.is_some(),
             node: hello.node.clone(),
             events,
-            progress: Progress::new(role, &identity, hello, old_forms),
+            progress: Progress::new(role, &identity, hello),
             turn: Turn::new(turns),
             nonce,
             unacked,

@@ -1,15 +1,17 @@
-//! What proxies learn from the federation beyond the compiled resources: that the local cluster is ejected, and which
-//! imported endpoints have lost their control plane.
+//! Which imported endpoints have lost their control plane.
 //!
 //! The compiled groups count an unknown endpoint as usable, because its sidecar may still serve. An ingress has to know better
 //! before it attracts visitors, so it probes the groups that are named here.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use isthmus_mesh::{
     model::{
         Resource,
-        internal::{FederationFacts, RemoteGroup},
+        internal::{self, RemoteGroup},
     },
     name::ClusterName,
     persistent_map::PersistentMap,
@@ -53,16 +55,14 @@ impl UnknownGroups {
 }
 
 impl Reconciler {
-    /// Returns the facts for the next snapshot.
-    pub(super) fn federation_facts(&mut self) -> FederationFacts {
-        let mut facts = FederationFacts::default();
-        facts.is_ejected = self.federation_status.expelled;
+    /// Returns what ingresses are told with the next snapshot. `None`: no imported group is unknown.
+    pub(super) fn imported_unknown_groups(&mut self) -> Option<internal::UnknownGroups> {
         match self.remote_clusters.clone().filter(|_| self.has_gateway_under("ingress/")) {
             Some(remote_clusters) => self.unknown_groups.follow(&remote_clusters.contents),
             None => self.unknown_groups = UnknownGroups::default(),
         }
-        facts.unknown_groups = self.unknown_groups.iter().filter(|group| self.is_imported(group)).cloned().collect();
-        facts
+        let groups: BTreeSet<_> = self.unknown_groups.iter().filter(|group| self.is_imported(group)).cloned().collect();
+        (!groups.is_empty()).then_some(internal::UnknownGroups { groups })
     }
 
     fn is_imported(&self, group: &RemoteGroup) -> bool {

@@ -2,29 +2,31 @@
 //! if its content changes, so a compilation without changes sends nothing to the proxies.
 
 mod bucket;
+mod further;
 mod limit;
 mod snapshot;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use isthmus_config::compile::Resources;
 use isthmus_mesh::{
     changed_keys::is_same,
-    model::{
-        Drained, Endpoints, Resource,
-        internal::{FederationFacts, InboundPools, InboundPoolsMember},
-    },
-    public_dns::{Steering, SteeringMember},
-    request::ingress::Withdrawal,
+    model::{Drained, Endpoints, Resource, internal::InboundPools},
 };
 use isthmus_wire::buckets;
-use serde::Serialize;
 
+pub(crate) use self::bucket::ClientKind;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use self::bucket::compat::Audience;
 use self::limit::Limit;
 pub(super) use self::limit::MAX_RESOURCES;
 pub use self::{
-    bucket::{Audience, Bucket, Difference},
+    bucket::{Bucket, Difference},
     snapshot::Snapshot,
 };
 
@@ -49,7 +51,9 @@ pub struct SnapshotCache {
     snapshot: Snapshot,
     /// The resources in the snapshot.
     inputs: SnapshotInputs,
-    /// The inbound pools of Sidecar objects, which are sent with their scopes.
+    /// The keys that each further kind has in the snapshot, by its name.
+    further_keys: BTreeMap<&'static str, BTreeSet<String>>,
+    /// The inbound pools of Sidecar objects, by the origin of their scopes.
     inbound_pools: Option<Arc<BTreeMap<String, InboundPools>>>,
     /// True if they have changed since the last update.
     has_new_pools: bool,
@@ -99,7 +103,7 @@ impl SnapshotCache {
     /// Takes over new versions of the resources. Returns the number of those that changed. The others cost nothing.
     ///
     /// # Errors
-    /// Returns an error if a resource cannot be encoded; nothing changes then.
+    /// Returns an error if one of these resources cannot be encoded; nothing changes then.
     pub fn update(&mut self, inputs: &SnapshotInputs) -> Result<u64, serde_json::Error> {
         let mut inputs = inputs.clone();
         self.limit.apply(&mut inputs.compiled, &mut inputs.decisions);
@@ -109,60 +113,30 @@ impl SnapshotCache {
         let mut upserts = BTreeMap::new();
         let mut removals = vec![];
         for (key, resource) in changes {
+            // The scopes say which namespace gets a pool.
+            self.has_new_pools |= key.starts_with("sidecar/");
             match resource {
                 Some(resource) => {
-                    upserts.insert(key, (self.encode_whole(key, resource)?, encode_for_gateways(resource)?));
+                    upserts.insert(key, (self.encode(key, resource)?, encode_for_gateways(resource)?));
                 }
                 None => removals.push(key),
             }
         }
-        // A change of a pool alone leaves the compiled resource as it is.
-        if self.has_new_pools {
-            for (key, resource) in inputs.compiled.with_prefix("sidecar/") {
-                let encoded = self.encode_whole(key, resource)?;
-                if self.snapshot.get(key).is_none_or(|known| known.version != encoded.version) {
-                    upserts.insert(key, (encoded, None));
-                }
-            }
-        }
-        self.has_new_pools = false;
-        let count = (upserts.len() + removals.len()) as u64;
+        let mut count = (upserts.len() + removals.len()) as u64;
         self.snapshot.version += u64::from(count > 0);
         removals.into_iter().for_each(|key| self.snapshot.remove(key));
         upserts.into_values().for_each(|(resource, for_gateways)| self.snapshot.insert(resource, for_gateways));
         self.inputs = inputs;
+        if std::mem::take(&mut self.has_new_pools) {
+            count += self.set_further(&self.pools_by_namespace())?;
+        }
         Ok(count)
     }
 
-    /// Replaces the resource that tells proxies of drains, of the public zone and of the federation. Returns the number of
-    /// resources that changed.
-    pub(super) fn set_drained(
-        &mut self,
-        drained: Drained,
-        withdrawal: &Withdrawal,
-        public_dns: Option<Steering>,
-        facts: &FederationFacts,
-    ) -> Result<u64, serde_json::Error> {
-        #[derive(Serialize)]
-        struct Body<'a> {
-            #[serde(flatten)]
-            resource: &'a Resource,
-            #[serde(flatten)]
-            withdrawal: &'a Withdrawal,
-            #[serde(flatten)]
-            steering: &'a SteeringMember,
-            #[serde(flatten)]
-            facts: &'a FederationFacts,
-        }
-        let is_needed = drained != Drained::default() || public_dns.is_some() || *facts != FederationFacts::default();
-        let resource = is_needed.then(|| Arc::new(Resource::Drained(drained)));
-        let mut steering = SteeringMember::default();
-        steering.public_dns = public_dns;
-        let steering = &steering;
-        let encode = |resource: &Arc<Resource>| {
-            self.encode(&Drained::KEY.into(), resource, &Body { resource, withdrawal, steering, facts })
-        };
-        let next = resource.as_ref().map(encode).transpose()?;
+    /// Replaces the resource that tells proxies of drains. Returns the number of resources that changed.
+    pub(crate) fn set_drained(&mut self, drained: Drained) -> Result<u64, serde_json::Error> {
+        let resource = (drained != Drained::default()).then(|| Arc::new(Resource::Drained(drained)));
+        let next = resource.map(|resource| self.encode(&Drained::KEY.into(), &resource)).transpose()?;
         if next.as_ref().map(|next| next.version) == self.snapshot.get(Drained::KEY).map(|known| known.version) {
             return Ok(0);
         }
@@ -174,39 +148,9 @@ impl SnapshotCache {
         Ok(1)
     }
 
-    /// Encodes a resource with the members that its type lacks.
-    fn encode_whole(
-        &self,
-        key: &Arc<str>,
-        resource: &Arc<Resource>,
-    ) -> Result<Arc<VersionedResource>, serde_json::Error> {
-        #[derive(Serialize)]
-        struct Body<'a> {
-            #[serde(flatten)]
-            resource: &'a Resource,
-            #[serde(flatten)]
-            pools: InboundPoolsMember,
-        }
-        let (Resource::Sidecars(sidecars), Some(all)) = (&**resource, &self.inbound_pools) else {
-            return self.encode(key, resource, &**resource);
-        };
-        let mut pools = InboundPoolsMember::default();
-        for scope in &sidecars.scopes {
-            if let Some(own) = all.get(&scope.origin) {
-                pools.inbound_pools.insert(scope.origin.clone(), own.clone());
-            }
-        }
-        self.encode(key, resource, &Body { resource, pools })
-    }
-
-    /// Encodes a resource for the next version of the snapshot. `body` is what clients get.
-    fn encode(
-        &self,
-        key: &Arc<str>,
-        resource: &Arc<Resource>,
-        body: &impl Serialize,
-    ) -> Result<Arc<VersionedResource>, serde_json::Error> {
-        let json = encode_exactly(body)?;
+    /// Encodes a resource for the next version of the snapshot.
+    fn encode(&self, key: &Arc<str>, resource: &Arc<Resource>) -> Result<Arc<VersionedResource>, serde_json::Error> {
+        let json = encode_exactly(resource)?;
         Ok(Arc::new(VersionedResource {
             key: Arc::clone(key),
             changed_at: self.snapshot.version + 1,
@@ -218,8 +162,8 @@ impl SnapshotCache {
 }
 
 /// Returns JSON without spare capacity, of which the encoder leaves up to half.
-fn encode_exactly(body: &impl Serialize) -> Result<Bytes, serde_json::Error> {
-    Ok(Bytes::copy_from_slice(&serde_json::to_vec(body)?))
+fn encode_exactly(resource: &Resource) -> Result<Bytes, serde_json::Error> {
+    Ok(Bytes::copy_from_slice(&serde_json::to_vec(resource)?))
 }
 
 /// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
@@ -238,6 +182,7 @@ pub(crate) mod tests {
     use isthmus_mesh::{
         model::{
             ClusterHealth, NodePod, RemoteCluster, SidecarScope, Sidecars,
+            internal::NamespacePools,
             node_pod::{Gate, Mode},
         },
         name::ClusterName,
@@ -291,7 +236,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_new_inbound_pool_changes_only_the_resource_with_its_scope() {
+    fn a_new_inbound_pool_is_a_resource_of_the_namespace_with_its_scope() {
         let sidecars = |namespace: &str| {
             let scope = SidecarScope { origin: format!("Sidecar {namespace}/default"), ..SidecarScope::default() };
             Arc::new(Resource::Sidecars(Sidecars { namespace: Some(namespace.into()), scopes: vec![scope] }))
@@ -299,16 +244,16 @@ pub(crate) mod tests {
         let resources = || vec![sidecars("shop"), sidecars("bank")];
         let mut cache = SnapshotCache::default();
         cache.replace(resources()).unwrap();
-        let without = cache.snapshot().get("sidecar/shop").unwrap().json.clone();
         let pools = Arc::new(BTreeMap::from([("Sidecar shop/default".to_owned(), InboundPools::default())]));
         cache.set_inbound_pools(Some(&pools));
         assert_eq!(cache.replace(resources()).unwrap(), 1);
-        let json = cache.snapshot().get("sidecar/shop").unwrap().json.clone();
-        assert_eq!(serde_json::from_slice::<InboundPoolsMember>(&json).unwrap().inbound_pools, *pools);
-        assert_eq!(Resource::from_json(&json).unwrap(), *sidecars("shop"), "older proxies read it as before");
+        let of_shop = |cache: &SnapshotCache| cache.snapshot().read_further::<NamespacePools>(Some("shop"));
+        assert_eq!(of_shop(&cache).unwrap().by_origin, *pools);
+        assert_eq!(cache.replace(vec![sidecars("bank")]).unwrap(), 2, "the pool goes with its scope");
+        assert_eq!(cache.replace(resources()).unwrap(), 2);
         cache.set_inbound_pools(None);
         assert_eq!(cache.replace(resources()).unwrap(), 1);
-        assert_eq!(cache.snapshot().get("sidecar/shop").unwrap().json, without);
+        assert_eq!(of_shop(&cache), None);
     }
 
     #[test]

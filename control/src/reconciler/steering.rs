@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use isthmus_mesh::{
     failover::operators,
-    model::ClusterHealth,
+    model::{ClusterHealth, internal::Ejection},
     name::{ClusterName, EndpointId},
     statement::{Version, operation::Operation},
 };
@@ -77,12 +77,18 @@ impl Reconciler {
         };
         let (drained, withdrawal) = self.drain_of_ingresses();
         let public_dns = self.steering_of_ingresses();
-        let facts = self.federation_facts();
+        let unknown_groups = self.imported_unknown_groups();
+        let ejection = self.federation_status.expelled.then_some(Ejection {});
+        let withdrawal = drained.cluster.is_some().then_some(withdrawal);
         let cache = &mut self.snapshot_cache;
         cache.set_inbound_pools(self.compiler.inbound_pools());
-        let changed = cache
-            .update(&resources)
-            .and_then(|count| Ok(count + cache.set_drained(drained, &withdrawal, public_dns, &facts)?));
+        let changed = cache.update(&resources).and_then(|mut count| {
+            count += cache.set_further(&withdrawal)?;
+            count += cache.set_further(&public_dns)?;
+            count += cache.set_further(&unknown_groups)?;
+            count += cache.set_further(&ejection)?;
+            Ok(count + cache.set_drained(drained)?)
+        });
         changed.unwrap_or_else(|error| {
             tracing::error!(%error, "a resource cannot be encoded; the previous configuration stays active");
             0

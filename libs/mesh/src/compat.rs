@@ -3,3 +3,5 @@
 
 pub(crate) mod failover;
 pub(crate) mod request;
+pub(crate) mod split_filters;
+pub(crate) mod steering_member;

@@ -25,6 +25,7 @@
 //! | [`readiness`] | remembered calls, and what would go wrong with them after a failover |
 //! | [`failover`] | which clusters serve a service when some of them fail |
 //! | [`request`] | a proxy's decisions on one request |
+//! | `feed` | the kinds of resources that are newer than the model's list of them |
 //!
 //! Each module imports only modules above it. The crate `isthmus-config` reads the objects of users, and compiles them into the
 //! model. Names, ports and the statements of clusters are re-exported from [`isthmus_types`].
@@ -35,6 +36,8 @@ mod compat;
 pub mod ending;
 pub mod ext_authz;
 pub mod failover;
+#[doc(hidden)]
+pub mod feed;
 pub mod hash;
 pub mod header_name;
 pub mod ingress_settings;

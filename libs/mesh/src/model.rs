@@ -1,8 +1,8 @@
 //! The compiled configuration that proxies and gateways run on.
 //!
 //! Control compiles it and sends it over the feed, one resource at a time, as JSON with [`Resource::key`] as key.
-//! Proxies and gateways keep the last valid version of each resource on disk. [`legacy`] reads the forms of earlier
-//! wire versions.
+//! Proxies and gateways keep the last valid version of each resource on disk. [`legacy`] reads the forms that earlier
+//! releases have stored. [`Resource`] cannot grow, so newer kinds are in `feed::internal::further`.
 
 pub mod cluster_proxy;
 pub mod credential;

@@ -21,9 +21,12 @@ pub use self::{
     domain_name::DomainName,
     report::{Health, NameHealth, Report},
     settings::Settings,
-    steering::{Alternatives, Answer, FULL_SHARE, Steering, SteeringMember},
+    steering::{Alternatives, Answer, FULL_SHARE, Steering},
     target::Target,
 };
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::steering_member::SteeringMember;
 
 /// What the other crates of Isthmus need to show where a setting is wrong.
 #[doc(hidden)]

@@ -9,15 +9,14 @@
 //! | [`spec`], [`provider`], [`mesh_config`] | what users write: Telemetry objects and the providers that they name |
 //! | [`tracing_defaults`] | Istio's older settings for traces |
 //! | [`effective`] | what holds for one workload after inheritance |
-//! | `legacy` | what older proxies get in place of expressions that they refuse |
 //! | [`trace_context`] | the trace headers of W3C and B3 |
 //! | [`tap`] | the filter and the events of `isthmus tap` |
 
 pub mod attribute;
+mod compat;
 pub mod effective;
 pub mod expression;
 pub mod format;
-mod legacy;
 pub mod mesh_config;
 pub mod metrics;
 pub mod provider;

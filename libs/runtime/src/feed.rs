@@ -4,9 +4,13 @@
 //! The last valid version of each resource is stored on disk and delivered first, so that a process can start without
 //! control. If a resource cannot be read or is refused, control learns its key and the reason, and the last valid
 //! version stays in force. New roots are applied to the identity of the process before the update is delivered.
+//!
+//! An [`Update`] has the kinds of [`model::Resource`]. Newer kinds come with it, from `Updates::further`.
 
 mod body;
 mod cache;
+#[doc(hidden)]
+pub mod internal;
 mod refusals;
 mod stand_in;
 mod stream;
@@ -23,6 +27,7 @@ pub use wire::{
     ServiceLoadReport, capture_event,
 };
 
+use self::internal::FurtherResources;
 use crate::{drain::Drain, identity::Identity};
 
 /// The most updates that wait for the receiver. The next one is built only after the last one was acknowledged.
@@ -91,12 +96,18 @@ impl AckHandle {
 
 /// The stream of updates.
 #[derive(Debug)]
-pub struct Updates(mpsc::Receiver<Update>);
+pub struct Updates {
+    queue: mpsc::Receiver<(Update, FurtherResources)>,
+    /// Those that are in force with the last update.
+    further: FurtherResources,
+}
 
 impl Updates {
     /// Returns the next update, or `None` when the process ends.
     pub async fn next(&mut self) -> Option<Update> {
-        self.0.recv().await
+        let (update, further) = self.queue.recv().await?;
+        self.further = further;
+        Some(update)
     }
 }
 
@@ -208,7 +219,8 @@ pub fn subscribe_served_by(
     };
     let subscriber = stream::Subscriber::new(identity.clone(), control.to_string(), hello, cache_dir, links);
     spawn(subscriber.served_by(node_proxy), drain);
-    (Updates(received), Reporter { registration, reports, connected: is_connected, traces, subscriptions })
+    let updates = Updates { queue: received, further: FurtherResources::default() };
+    (updates, Reporter { registration, reports, connected: is_connected, traces, subscriptions })
 }
 
 /// Starts the task of a subscription. This function is not generic, so the task is compiled here and not with each caller.

@@ -41,7 +41,9 @@ pub fn bucket_of(key: &str) -> Option<usize> {
 /// that it has in its hello.
 #[must_use]
 pub fn is_scoped(key: &str) -> bool {
-    ["ingress/", "credential/", "pods/", "cluster-proxy/", "node-pod/"].iter().any(|kind| key.starts_with(kind))
+    ["ingress/", "credential/", "pods/", "cluster-proxy/", "node-pod/", "further/"]
+        .iter()
+        .any(|kind| key.starts_with(kind))
 }
 
 /// Returns what a resource adds to the digest of its bucket: the digest is the wrapping sum over its resources, 0 if there

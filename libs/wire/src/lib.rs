@@ -15,7 +15,7 @@ pub mod signing;
 ///
 /// A field, message or transport of a version is used only if both sides support that version. The schemas say which
 /// version added what.
-pub const WIRE_VERSIONS: core::ops::RangeInclusive<u32> = 1..=3;
+pub const WIRE_VERSIONS: core::ops::RangeInclusive<u32> = 1..=4;
 
 /// The ALPN protocol of federation members. Gateways pass connections that offer it to their member.
 pub const MEMBER_ALPN: &[u8] = b"isthmus-member/1";

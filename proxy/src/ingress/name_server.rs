@@ -68,7 +68,7 @@ impl Zone {
         let state = State::of(&self.shared);
         // Other ingresses get the zone too, but the user has delegated it only to the built-in one.
         let is_built_in = is_own_ingress(&state.table.settings, &self.shared.connector.identity().spiffe());
-        let Some(steering) = is_built_in.then(|| state.snapshot.public_dns()).flatten() else {
+        let Some(steering) = is_built_in.then(|| state.snapshot.further::<Steering>()).flatten() else {
             self.running = None;
             return None;
         };

@@ -11,7 +11,10 @@ use isthmus_mesh::{
     name::{HostScope, ServiceName},
     public_host::{Obstacle, PublicHost},
     request::{
-        ingress::serving::{self, IngressState},
+        ingress::{
+            Withdrawal,
+            serving::{self, IngressState},
+        },
         path,
         route::split_authority,
     },
@@ -123,7 +126,9 @@ fn obstacle(state: Option<&State>, check: &Check) -> Option<String> {
     let host = check.host.as_ref().map(|host| serving::check(state, host, path.as_deref(), unix_ms()));
     let drained = state.snapshot.drained();
     if let Some(operation) = drained.cluster
-        && host.as_ref().is_none_or(|host| state.snapshot.withdrawal().includes(&host.name))
+        && host
+            .as_ref()
+            .is_none_or(|host| state.snapshot.further::<Withdrawal>().unwrap_or_default().includes(&host.name))
     {
         return Some(format!("the cluster is drained by the operation {operation}"));
     }

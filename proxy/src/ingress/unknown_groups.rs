@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
-use isthmus_mesh::model::internal::RemoteGroup;
+use isthmus_mesh::model::internal::{RemoteGroup, UnknownGroups};
 use isthmus_wire::{
     frame::Kind,
     tunnel::{Header, OpenResponse, Reason, open_response::Outcome},
@@ -43,7 +43,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 /// Returns the unknown groups of the called services that accept no connection.
 async fn find_dead(shared: &Shared) -> BTreeSet<RemoteGroup> {
     let snapshot = shared.snapshot.load_full();
-    let mut unknown = snapshot.federation_facts().unknown_groups;
+    let mut unknown = snapshot.further::<UnknownGroups>().unwrap_or_default().groups;
     if unknown.is_empty() {
         return unknown;
     }

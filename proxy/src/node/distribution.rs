@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use isthmus_mesh::model::Resource;
-use isthmus_runtime::feed::Upsert;
+use isthmus_runtime::feed::{Upsert, internal::FurtherResources};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -98,6 +98,11 @@ impl Distribution {
             }
         }
         self.builder.stage(upserts, removals, is_complete);
+    }
+
+    /// Replaces the resources of further kinds in the next version.
+    pub(super) fn stage_further(&mut self, further: &FurtherResources) {
+        self.builder.stage_further(further);
     }
 
     /// Sends the next version to all subscribers.

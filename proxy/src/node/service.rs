@@ -74,6 +74,7 @@ impl Feed {
         for key in removals.extract_if(.., |key| key.starts_with(NodePod::KEY_PREFIX)) {
             self.staged_pods.insert(key.rsplit('/').next().unwrap_or(&key).to_owned(), None);
         }
+        self.distribution.stage_further(self.updates.further());
         self.distribution.stage(upserts, &removals, complete);
         let changed = if complete {
             self.publish(true);

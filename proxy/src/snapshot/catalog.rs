@@ -7,11 +7,15 @@ use std::{
 };
 
 use isthmus_mesh::{
-    model::{ALL_CALLERS, Drained, Fences, Mesh, RemoteCluster, Resource, istio},
+    model::{
+        ALL_CALLERS, Drained, Fences, Mesh, RemoteCluster, Resource,
+        internal::{InboundPools, NamespacePools},
+        istio,
+    },
     name::{ClusterName, Locality, ServiceName},
     persistent_map::PersistentMap,
 };
-use isthmus_runtime::feed::{Body, Upsert};
+use isthmus_runtime::feed::{Body, Upsert, internal::FurtherResources};
 
 use super::{
     Addressing,
@@ -48,6 +52,9 @@ pub(crate) struct Catalog {
     pub(super) locality: Option<Locality>,
     /// The resources that belong to no service, by key.
     pub(super) others: PersistentMap<Arc<str>, Body>,
+    pub(super) further: FurtherResources,
+    /// The pools among them, which each new connection to the application looks at.
+    pub(super) inbound_pools: Arc<BTreeMap<String, InboundPools>>,
     pub(super) synced: bool,
     pub(super) generation: u64,
 }
@@ -104,6 +111,22 @@ impl CatalogBuilder {
             if self.entry(&name).is_none_or(|old| old.inputs != inputs) {
                 self.replace(name, inputs, parsed);
             }
+        }
+    }
+
+    /// Replaces the resources of further kinds in the next version.
+    pub(crate) fn stage_further(&mut self, further: &FurtherResources) {
+        if self.catalog.further == *further {
+            return;
+        }
+        self.catalog.further = further.clone();
+        let of_mesh = further.get::<NamespacePools>(None);
+        let of_namespace = self.namespace.as_deref().and_then(|namespace| further.get(Some(namespace)));
+        let pools: BTreeMap<_, _> = of_mesh.into_iter().chain(of_namespace).flat_map(|pools| pools.by_origin).collect();
+        if pools != *self.catalog.inbound_pools {
+            self.catalog.inbound_pools = Arc::new(pools);
+            // It makes open connections look at their ports again.
+            self.catalog.generation += 1;
         }
     }
 

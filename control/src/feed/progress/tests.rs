@@ -1,4 +1,9 @@
-use std::collections::{BTreeMap, HashMap};
+mod further_kinds;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use isthmus_mesh::{
     model::{
@@ -11,9 +16,9 @@ use isthmus_mesh::{
 use proptest::prelude::*;
 
 use super::*;
-use crate::reconciler::snapshot_cache::SnapshotCache;
+use crate::reconciler::snapshot_cache::{SnapshotCache, VersionedResource};
 
-/// A client that keeps the version of each resource. An older one has wire version 1.
+/// A client that keeps the version of each resource. An older one has wire version 3.
 struct Client {
     role: Role,
     is_older: bool,
@@ -23,17 +28,13 @@ struct Client {
 }
 
 fn hello(is_older: bool, run: &str, versions: &BTreeMap<String, u64>) -> Hello {
-    let wire_max = if is_older { 1 } else { *isthmus_wire::WIRE_VERSIONS.end() };
+    let wire_max = if is_older { 3 } else { *isthmus_wire::WIRE_VERSIONS.end() };
     let hello = Hello { wire_max, node: "n1".into(), run: run.to_owned(), ..Hello::default() };
     if run != buckets::CONTENT_RUN {
         return Hello { versions: HashMap::from_iter(versions.clone()), ..hello };
     }
     let digests = buckets::digests(versions.iter().map(|(key, version)| (key.as_str(), *version)));
     Hello { digests, ..hello }
-}
-
-fn begin(role: Role, identity: &SpiffeId, hello: Hello) -> Progress {
-    Progress::new(role, identity, hello, OldForms::default())
 }
 
 fn identity(namespace: &str, account: &str) -> SpiffeId {
@@ -43,12 +44,12 @@ fn identity(namespace: &str, account: &str) -> SpiffeId {
 impl Client {
     fn new(role: Role, is_older: bool) -> Self {
         let versions = BTreeMap::new();
-        let progress = begin(role, &identity("shop", "cart"), hello(is_older, "", &versions));
+        let progress = Progress::new(role, &identity("shop", "cart"), hello(is_older, "", &versions));
         Self { role, is_older, versions, progress, messages: 0 }
     }
 
     fn reconnect(&mut self, run: &str) {
-        self.progress = begin(self.role, &identity("shop", "cart"), hello(self.is_older, run, &self.versions));
+        self.progress = Progress::new(self.role, &identity("shop", "cart"), hello(self.is_older, run, &self.versions));
     }
 
     /// Applies messages until there is none. Returns the number of resources in them.
@@ -64,13 +65,14 @@ impl Client {
 
     fn apply(&mut self, part: &Part) {
         self.messages += 1;
-        let sent: Vec<&str> = part.upserts.iter().map(|resource| &*resource.key).collect();
+        let upserts = part.wire_resources();
+        let sent: Vec<&str> = upserts.iter().map(|resource| &*resource.key).collect();
         let is_complete = |key: &str| {
             buckets::bucket_of(key).is_some_and(|bucket| part.complete.contains(&u32::try_from(bucket).unwrap()))
         };
         self.versions
             .retain(|key, _| !part.removals.contains(key) && (sent.contains(&key.as_str()) || !is_complete(key)));
-        self.versions.extend(part.upserts.iter().map(|resource| (resource.key.to_string(), resource.version)));
+        self.versions.extend(upserts.into_iter().map(|resource| (resource.key, resource.version)));
     }
 }
 
@@ -205,7 +207,7 @@ fn the_proven_identity_decides_who_gets_gateways_and_keys() {
         client.versions = [(key.into(), 1), ("ingress/shop/istio/deleted".into(), 1)].into();
         let (role, scoped_versions) = (role.into(), client.versions.clone().into_iter().collect());
         let hello = Hello { role, scoped_versions, ..hello(false, "", &BTreeMap::new()) };
-        client.progress = begin(Role::Proxy, &identity(namespace, account), hello);
+        client.progress = Progress::new(Role::Proxy, &identity(namespace, account), hello);
         client.catch_up(cache.snapshot());
         assert_eq!(Vec::from_iter(client.versions.keys()), expected, "{namespace}/{account}");
     }
@@ -216,9 +218,9 @@ fn a_proxy_gets_the_policies_of_the_mesh_and_of_its_proven_namespace_in_its_firs
     let policies = |key| Arc::new(Resource::Security(Security::unreadable(key).unwrap().into()));
     let cache = snapshot(["security/*", "security/shop", "security/bank"].map(policies).into());
     let expected = ["security/*", "security/shop"];
-    for wire_max in isthmus_wire::WIRE_VERSIONS {
+    for wire_max in 3..=*isthmus_wire::WIRE_VERSIONS.end() {
         let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
-        let mut progress = begin(Role::Proxy, &identity("shop", "cart"), hello);
+        let mut progress = Progress::new(Role::Proxy, &identity("shop", "cart"), hello);
         let first = progress.next_part(cache.snapshot()).unwrap();
         assert_eq!(first.upserts.iter().map(|resource| &*resource.key).collect::<Vec<_>>(), expected);
     }
@@ -238,47 +240,42 @@ fn a_change_of_remote_endpoints_reaches_proxies_and_no_gateway() {
 #[test]
 fn gateways_get_nothing_that_only_callers_need() {
     for key in ["external/com/example", "sidecar/shop", "caller-routing/shop/example.com/api", "failover/com/*"] {
-        assert!(Audience::Proxies.gets(key) && !Audience::OlderGateways.gets(key) && !Audience::Gateways.gets(key));
+        assert!(ClientKind::Proxies.gets(key) && !ClientKind::Gateways.gets(key));
     }
 }
 
 #[test]
-fn only_proxies_that_read_them_get_the_rules_for_spilling_and_what_is_drained() {
+fn only_proxies_get_the_rules_for_spilling_and_what_is_drained() {
     let rules = isthmus_mesh::model::SpillRules { service: service(1), spill: None, when_full: None, held: [].into() };
     let added = [Resource::SpillRules(rules), Resource::Drained(Default::default())].map(Arc::new);
     let cache = snapshot([endpoints(1, 1)].into_iter().chain(added).collect());
     for role in [Role::Proxy, Role::NodeProxy, Role::Gateway] {
-        for wire_max in isthmus_wire::WIRE_VERSIONS {
+        for wire_max in 3..=*isthmus_wire::WIRE_VERSIONS.end() {
             let mut client = Client::new(role, false);
             let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
-            client.progress = begin(role, &identity("shop", "cart"), hello);
+            client.progress = Progress::new(role, &identity("shop", "cart"), hello);
             client.catch_up(cache.snapshot());
             let has = ["endpoints/shop/s1", "spill/shop/s1", "drained"].map(|key| client.versions.contains_key(key));
-            let gets_them = wire_max >= 3 && role != Role::Gateway;
+            let gets_them = role != Role::Gateway;
             assert_eq!(has, [true, gets_them, gets_them], "{role:?} {wire_max}");
         }
     }
 }
 
 #[test]
-fn only_proxies_that_read_them_get_the_resources_of_pods() {
+fn only_proxies_get_the_resources_of_pods() {
     let terminating = isthmus_mesh::model::TerminatingEndpoints { service: service(1), ids: [].into() };
     let cache = snapshot(vec![endpoints(1, 1), Arc::new(Resource::TerminatingEndpoints(terminating))]);
-    for (role, wire_max, gets_it) in [(Role::Proxy, 2, true), (Role::Proxy, 1, false), (Role::Gateway, 2, false)] {
+    for (role, wire_max, gets_it) in [(Role::Proxy, 3, true), (Role::Proxy, 4, true), (Role::Gateway, 4, false)] {
         let mut client = Client::new(role, false);
         let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
-        client.progress = begin(role, &identity("shop", "cart"), hello);
+        client.progress = Progress::new(role, &identity("shop", "cart"), hello);
         client.catch_up(cache.snapshot());
         assert!(client.versions.contains_key("endpoints/shop/s1"));
         assert_eq!(client.versions.contains_key("terminating/shop/s1"), gets_it, "{role:?} {wire_max}");
     }
-    assert!(Audience::Proxies.gets("workload/shop/a") && !Audience::ProxiesWithoutWorkloads.gets("workload/shop/a"));
-    assert!(Audience::Proxies.gets("istio/settings"));
-    for audience in
-        [Audience::ProxiesWithoutWorkloads, Audience::OlderSidecars, Audience::Gateways, Audience::NodeAgents]
-    {
-        assert!(!audience.gets("istio/settings"), "{audience:?}");
-    }
+    assert!(ClientKind::Proxies.gets("workload/shop/a") && ClientKind::Proxies.gets("istio/settings"));
+    assert!(!ClientKind::Gateways.gets("istio/settings") && !ClientKind::NodeAgents.gets("istio/settings"));
 }
 
 #[test]
@@ -326,26 +323,11 @@ fn the_stream_of_an_ambient_pod_gets_no_configuration_and_is_told_that_it_has_ev
     let cache = snapshot(vec![endpoints(1, 1), node("n1"), Arc::new(Resource::Telemetry(Telemetry::default().into()))]);
     let role = WireRole::AmbientPod.into();
     let hello = Hello { role, ..hello(false, "", &BTreeMap::new()) };
-    let mut progress = begin(Role::Proxy, &identity("shop", "cart"), hello);
+    let mut progress = Progress::new(Role::Proxy, &identity("shop", "cart"), hello);
     let part = progress.next_part(cache.snapshot()).unwrap();
     assert!(part.is_empty() && part.last, "{part:?}");
     progress.subscribe(vec!["pods/shop/s1".into()]);
     assert!(progress.next_part(cache.snapshot()).is_none());
-}
-
-#[test]
-fn sidecars_and_node_proxies_get_filters_in_the_form_of_their_version() {
-    let filter = r#"{"origin":"a","labels":{},"directions":[],"level":"route","conditions":[],"action":"grpcWeb"}"#;
-    let one_list = format!(r#"{{"kind":"filters","namespace":null,"filters":[{filter}]}}"#);
-    let two_lists = format!(r#"{{"kind":"filters","namespace":null,"filters":[],"newer_filters":[{filter}]}}"#);
-    let cache = snapshot(vec![Arc::new(Resource::from_json(one_list.as_bytes()).unwrap())]);
-    for role in [Role::Proxy, Role::NodeProxy] {
-        for (wire_max, expected) in [(1, &two_lists), (2, &two_lists), (3, &one_list)] {
-            let hello = Hello { wire_max, ..hello(false, "", &BTreeMap::new()) };
-            let part = begin(role, &identity("shop", "cart"), hello).next_part(cache.snapshot()).unwrap();
-            assert_eq!(part.wire_resources()[0].body, expected.as_bytes(), "{role:?} of version {wire_max}");
-        }
-    }
 }
 
 fn transit_exclusion(index: u16) -> Arc<Resource> {
@@ -354,15 +336,15 @@ fn transit_exclusion(index: u16) -> Arc<Resource> {
 }
 
 #[test]
-fn only_gateways_of_version_2_get_exclusions_of_transit_and_all_digests_agree() {
+fn only_gateways_get_exclusions_of_transit_and_all_digests_agree() {
     let resources = || vec![endpoints(1, 1), transit_exclusion(1)];
     for (role, wire_max, gets_it) in
-        [(Role::Gateway, 2, true), (Role::Gateway, 1, false), (Role::Proxy, 3, false), (Role::Proxy, 1, false)]
+        [(Role::Gateway, 3, true), (Role::Gateway, 4, true), (Role::Proxy, 3, false), (Role::Proxy, 4, false)]
     {
         let mut client = Client::new(role, false);
         let connect = |client: &mut Client| {
             let hello = Hello { wire_max, ..hello(false, buckets::CONTENT_RUN, &client.versions) };
-            client.progress = begin(role, &identity("shop", "cart"), hello);
+            client.progress = Progress::new(role, &identity("shop", "cart"), hello);
         };
         connect(&mut client);
         client.catch_up(snapshot(resources()).snapshot());
@@ -379,8 +361,8 @@ fn only_gateways_of_version_2_get_exclusions_of_transit_and_all_digests_agree() 
 #[test]
 fn a_gateway_gets_an_exclusion_of_transit_in_the_message_that_has_its_service() {
     let cache = snapshot((0..1000).flat_map(|index| [endpoints(index, 1), transit_exclusion(index)]).collect());
-    let hello = Hello { wire_max: 2, ..hello(false, "", &BTreeMap::new()) };
-    let mut progress = begin(Role::Gateway, &identity("isthmus-system", "gateway"), hello);
+    let hello = Hello { wire_max: 3, ..hello(false, "", &BTreeMap::new()) };
+    let mut progress = Progress::new(Role::Gateway, &identity("isthmus-system", "gateway"), hello);
     let mut messages = 0;
     while let Some(part) = progress.next_part(cache.snapshot()) {
         let names = |kind| Vec::from_iter(part.upserts.iter().filter_map(|resource| resource.key.strip_prefix(kind)));
@@ -417,7 +399,7 @@ proptest! {
 }
 
 #[test]
-fn an_ingress_gets_only_the_routes_that_changed_and_an_older_one_the_whole_gateway() {
+fn an_ingress_gets_only_the_routes_that_changed() {
     let servers = vec![Server { id: 7, ..Server::default() }];
     let gateway = Ingress { namespace: "shop".into(), name: "g".into(), servers, ..Ingress::default() };
     let site = |number: usize| {
@@ -430,18 +412,18 @@ fn an_ingress_gets_only_the_routes_that_changed_and_an_older_one_the_whole_gatew
     let resources = |sites: std::ops::Range<usize>| {
         Vec::from_iter(sites.map(site).chain([Resource::Ingress(gateway.clone().into())]).map(Arc::new))
     };
-    for (is_older, count) in [(false, 501), (true, 1)] {
+    for is_older in [false, true] {
         let mut cache = snapshot(resources(0..500));
         let mut client = Client::new(Role::Proxy, is_older);
         let hello = Hello { role: WireRole::Ingress.into(), ..hello(is_older, "", &BTreeMap::new()) };
-        client.progress = begin(Role::Proxy, &identity("shop", "edge"), hello);
-        assert_eq!(client.catch_up(cache.snapshot()), count);
+        client.progress = Progress::new(Role::Proxy, &identity("shop", "edge"), hello);
+        assert_eq!(client.catch_up(cache.snapshot()), 501);
         cache.replace(resources(1..501)).unwrap();
         let part = client.progress.next_part(cache.snapshot()).unwrap();
         let [sent] = &part.upserts[..] else { panic!("{} resources", part.upserts.len()) };
         let json = String::from_utf8_lossy(&sent.json);
         assert!(json.contains("site-500.test") && !json.contains("site-0.test"));
-        assert_eq!(json.contains("site-1.test"), is_older);
-        assert_eq!(part.removals, Vec::from_iter((!is_older).then(|| site(0).key())));
+        assert!(!json.contains("site-1.test"));
+        assert_eq!(part.removals, [site(0).key()]);
     }
 }

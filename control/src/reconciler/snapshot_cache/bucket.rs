@@ -1,5 +1,7 @@
 //! The resources of one bucket of keys, with what changed in it lately.
 
+pub(super) mod compat;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
@@ -15,8 +17,8 @@ const MAX_REMOVALS: usize = 32;
 pub struct Bucket {
     /// The version of the snapshot in which the bucket last changed.
     changed_at: u64,
-    /// The digest of what each [`Audience`] gets.
-    digests: [u64; Audience::ALL.len()],
+    /// The digest of what each [`ClientKind`] gets.
+    digests: [u64; ClientKind::ALL.len()],
     content: Arc<Content>,
 }
 
@@ -51,8 +53,8 @@ impl Forms {
         Self { whole, for_gateways }
     }
 
-    fn of(&self, audience: Audience) -> &Arc<VersionedResource> {
-        if matches!(audience, Audience::Gateways | Audience::OlderGateways) { &self.for_gateways } else { &self.whole }
+    fn of(&self, clients: ClientKind) -> &Arc<VersionedResource> {
+        if clients == ClientKind::Gateways { &self.for_gateways } else { &self.whole }
     }
 }
 
@@ -77,64 +79,28 @@ impl Difference {
 
 /// Clients that get the same resources of each bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Audience {
-    /// Sidecars and ingresses, which get all but the exclusions of transit.
+pub(crate) enum ClientKind {
+    /// Sidecars, ingresses and node proxies, which get all but the exclusions of transit.
     Proxies,
-    /// Sidecars and ingresses of wire version 2. They would reject the rules for spilling, and what is drained.
-    ProxiesWithoutSpillRules,
-    /// Sidecars and ingresses of wire version 1. They would also reject the resources of single pods, of terminating
-    /// endpoints, of imports, of splits and of Istio.
-    ProxiesWithoutWorkloads,
-    /// Sidecars of release 0.1.0. The feed refuses them, so they get nothing.
-    OlderSidecars,
     /// Gateways between clusters. They need neither the failover nor the routes of services.
     Gateways,
-    /// Gateways of wire version 1. They use no transit, and would reject its exclusions.
-    OlderGateways,
     /// Node agents, and the streams of ambient pods. They need only the roots, to verify control.
     NodeAgents,
 }
 
-impl Audience {
-    const ALL: [Self; 7] = [
-        Self::Proxies,
-        Self::ProxiesWithoutSpillRules,
-        Self::ProxiesWithoutWorkloads,
-        Self::OlderSidecars,
-        Self::Gateways,
-        Self::OlderGateways,
-        Self::NodeAgents,
-    ];
-
-    /// Returns true if these clients enforce security policies and filters.
-    #[must_use]
-    pub fn has_policies(self) -> bool {
-        matches!(self, Self::Proxies | Self::ProxiesWithoutSpillRules | Self::ProxiesWithoutWorkloads)
-    }
+impl ClientKind {
+    const ALL: [Self; 3] = [Self::Proxies, Self::Gateways, Self::NodeAgents];
 
     /// Returns true if these clients get the resource.
-    #[must_use]
-    pub fn gets(self, key: &str) -> bool {
-        if key.starts_with("transit/") {
-            return self == Self::Gateways;
-        }
+    pub(crate) fn gets(self, key: &str) -> bool {
         if self == Self::Proxies {
-            return true;
+            return !key.starts_with("transit/");
         }
         let (kind, name) = key.split_once('/').unwrap_or((key, ""));
-        // The names of hosts outside the mesh may have characters that no Service has.
-        let is_service = |name: &str| !name.bytes().any(|byte| matches!(byte, b'.' | b'*' | b'_'));
         match (self, kind) {
-            (_, "spill" | "drained" | "fences" | "connections") => false,
-            (Self::ProxiesWithoutSpillRules, _) => true,
-            (Self::ProxiesWithoutWorkloads, kind) => {
-                !matches!(kind, "workload" | "terminating" | "import" | "udp" | "split" | "istio")
-            }
-            (Self::OlderSidecars, _) => false,
-            (Self::NodeAgents, kind) => kind == "trust",
-            (Self::Gateways, "udp" | "split" | "workload") => true,
-            (_, "mesh" | "trust" | "cluster") => true,
-            (_, "service" | "endpoints") => is_service(name),
+            (_, "trust") | (Self::Gateways, "mesh" | "cluster" | "transit" | "udp" | "split" | "workload") => true,
+            // The names of hosts outside the mesh may have characters that no Service has.
+            (Self::Gateways, "service" | "endpoints") => !name.contains(['.', '*', '_']),
             _ => false,
         }
     }
@@ -142,18 +108,17 @@ impl Audience {
 
 impl Bucket {
     /// Returns the digest of the resources for these clients.
-    #[must_use]
-    pub fn digest(&self, audience: Audience) -> u64 {
-        self.digests.get(audience as usize).copied().unwrap_or_default()
+    pub(crate) fn digest_for(&self, clients: ClientKind) -> u64 {
+        self.digests.get(clients as usize).copied().unwrap_or_default()
     }
 
     /// Returns all resources.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.forms_for(Audience::Proxies)
+        self.forms_for(ClientKind::Proxies)
     }
 
-    fn forms_for(&self, audience: Audience) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.content.resources.values().map(move |forms| forms.of(audience))
+    fn forms_for(&self, clients: ClientKind) -> impl Iterator<Item = &Arc<VersionedResource>> {
+        self.content.resources.values().map(move |forms| forms.of(clients))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -167,24 +132,22 @@ impl Bucket {
     }
 
     /// Returns the whole bucket for these clients.
-    #[must_use]
-    pub fn whole(&self, audience: Audience) -> Difference {
-        let upserts = self.forms_for(audience).filter(|resource| audience.gets(&resource.key)).cloned().collect();
+    pub(crate) fn whole_for(&self, clients: ClientKind) -> Difference {
+        let upserts = self.forms_for(clients).filter(|resource| clients.gets(&resource.key)).cloned().collect();
         Difference { upserts, removals: vec![], complete: true }
     }
 
     /// Returns what has changed after a snapshot version, or the whole bucket if that is no longer known.
-    #[must_use]
-    pub fn changes_since(&self, version: u64, audience: Audience) -> Difference {
+    pub(crate) fn changes_for(&self, version: u64, clients: ClientKind) -> Difference {
         if self.changed_at <= version {
             return Difference::default();
         }
         if version < self.content.forgotten {
-            return self.whole(audience);
+            return self.whole_for(clients);
         }
         let changed =
-            self.forms_for(audience).filter(|resource| resource.changed_at > version && audience.gets(&resource.key));
-        let removed = self.content.removals.iter().filter(|(key, at)| *at > version && audience.gets(key));
+            self.forms_for(clients).filter(|resource| resource.changed_at > version && clients.gets(&resource.key));
+        let removed = self.content.removals.iter().filter(|(key, at)| *at > version && clients.gets(key));
         Difference {
             upserts: changed.cloned().collect(),
             removals: removed.map(|(key, _)| Arc::clone(key)).collect(),
@@ -214,9 +177,9 @@ impl Bucket {
     }
 
     fn update_digests(&mut self, key: &str, old: Option<&Forms>, new: Option<&Forms>) {
-        for (digest, audience) in self.digests.iter_mut().zip(Audience::ALL) {
-            if audience.gets(key) {
-                let digest_of = |forms: &Forms| buckets::digest_of(key, forms.of(audience).version);
+        for (digest, clients) in self.digests.iter_mut().zip(ClientKind::ALL) {
+            if clients.gets(key) {
+                let digest_of = |forms: &Forms| buckets::digest_of(key, forms.of(clients).version);
                 *digest = digest.wrapping_add(new.map_or(0, digest_of)).wrapping_sub(old.map_or(0, digest_of));
             }
         }
@@ -235,7 +198,7 @@ mod tests {
         let mut bucket =
             cache.snapshot().buckets().iter().find(|bucket| bucket.get("cluster/a").is_some()).unwrap().clone();
         let resource = bucket.get("cluster/a").unwrap().clone();
-        let before = bucket.digest(Audience::Proxies);
+        let before = bucket.digest_for(ClientKind::Proxies);
         for at in 2..100 {
             let key: Arc<str> = format!("service/a/s{at}").into();
             let (resource, json) = (resource.resource.clone(), resource.json.clone());
@@ -245,11 +208,11 @@ mod tests {
             );
             bucket.remove(&key, at);
         }
-        assert_eq!(bucket.digest(Audience::Proxies), before);
-        let missed_some = bucket.changes_since(90, Audience::Proxies);
+        assert_eq!(bucket.digest_for(ClientKind::Proxies), before);
+        let missed_some = bucket.changes_for(90, ClientKind::Proxies);
         assert_eq!((missed_some.complete, missed_some.removals.len(), missed_some.upserts.len()), (false, 9, 0));
-        let missed_all = bucket.changes_since(1, Audience::Proxies);
+        let missed_all = bucket.changes_for(1, ClientKind::Proxies);
         assert_eq!((missed_all.complete, missed_all.removals.len(), missed_all.upserts.len()), (true, 0, 1));
-        assert!(bucket.changes_since(99, Audience::Proxies).is_empty());
+        assert!(bucket.changes_for(99, ClientKind::Proxies).is_empty());
     }
 }

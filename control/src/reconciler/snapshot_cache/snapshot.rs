@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use isthmus_mesh::persistent_map::PersistentMap;
-use isthmus_wire::buckets;
+use isthmus_mesh::{
+    feed::internal::further::{self, FurtherKind},
+    persistent_map::PersistentMap,
+};
+use isthmus_wire::{buckets, feed::Resource as WireResource};
 
 use super::{Bucket, VersionedResource};
 
@@ -18,12 +21,19 @@ pub struct Snapshot {
     buckets: Vec<Bucket>,
     /// The resources that only some proxies get, such as nodes, by key.
     unbucketed: PersistentMap<Arc<str>, Arc<VersionedResource>>,
+    /// The resources of further kinds as they are sent, by key.
+    pub(super) further: PersistentMap<Arc<str>, WireResource>,
 }
 
 impl Default for Snapshot {
     fn default() -> Self {
-        let (version, partial, unbucketed) = Default::default();
-        Self { version, partial, buckets: vec![Bucket::default(); buckets::COUNT], unbucketed }
+        Self {
+            version: 0,
+            partial: false,
+            buckets: vec![Bucket::default(); buckets::COUNT],
+            unbucketed: PersistentMap::default(),
+            further: PersistentMap::default(),
+        }
     }
 }
 
@@ -51,6 +61,16 @@ impl Snapshot {
     /// Returns the resources outside the buckets whose keys begin with `prefix`.
     pub fn unbucketed_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<VersionedResource>> {
         self.unbucketed.with_prefix(prefix).map(|(_, resource)| resource)
+    }
+
+    /// Returns the resources of further kinds. [`Self::resources`] and [`Self::len`] leave them out.
+    pub(crate) fn further(&self) -> &PersistentMap<Arc<str>, WireResource> {
+        &self.further
+    }
+
+    /// Reads the resource of a further kind for a namespace, or the one that all namespaces get.
+    pub(crate) fn read_further<K: FurtherKind>(&self, namespace: Option<&str>) -> Option<K> {
+        further::decode(&self.further.get(further::key::<K>(namespace).as_str())?.body).ok()
     }
 
     /// Returns all resources, in no particular order.

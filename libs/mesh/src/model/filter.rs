@@ -56,7 +56,7 @@ impl Filters {
         Self { namespace, filters, newer_filters: vec![] }
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Filter> {
+    fn iter(&self) -> impl Iterator<Item = &Filter> {
         self.filters.iter().chain(&self.newer_filters)
     }
 
@@ -106,7 +106,7 @@ pub struct Filter {
 impl Filter {
     /// Returns true if it is for an ingress that cannot tell whether a request is for the filter's Gateway. The filter then
     /// has a counterpart with the opposite condition.
-    pub(super) fn is_for_older_ingress(&self) -> bool {
+    pub(crate) fn is_for_older_ingress(&self) -> bool {
         self.conditions.iter().any(|condition| condition.property == Property::Gateway && condition.is_negated)
     }
 }

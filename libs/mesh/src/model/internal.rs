@@ -10,18 +10,16 @@ use serde::{Deserialize, Serialize};
 use super::traffic_policy::ConnectionPool;
 use crate::name::{ClusterName, ServiceName};
 
-/// What control has learned from the federation, as members in the JSON of the [`Drained`](super::Drained) resource.
-/// Proxies before 0.6.0 ignore them.
+/// Exists while the mesh goes on without the local cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct FederationFacts {
-    /// True if the mesh has gone on without the local cluster.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_ejected: bool,
-    /// The imported groups whose usable endpoints are all unknown. It is empty in a cluster without a Gateway.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub unknown_groups: BTreeSet<RemoteGroup>,
+pub struct Ejection {}
+
+/// The imported groups whose usable endpoints are all unknown.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnknownGroups {
+    /// The groups. A cluster without a Gateway has none.
+    pub groups: BTreeSet<RemoteGroup>,
 }
 
 /// Names a [`Group`](super::Group) of endpoints in another cluster.
@@ -46,14 +44,14 @@ impl RemoteGroup {
     }
 }
 
-/// The member `inboundPools` in the JSON of a [`Sidecars`](super::Sidecars) resource. Proxies before 0.6.0 ignore it.
+/// The pools for the scopes of one [`Sidecars`](super::Sidecars) resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct InboundPoolsMember {
+pub struct NamespacePools {
+    /// The namespace of that resource. `None`: it has the default of all namespaces.
+    pub namespace: Option<String>,
     /// The pools of the Sidecar objects that have any, by the `origin` of their scope.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub inbound_pools: BTreeMap<String, InboundPools>,
+    pub by_origin: BTreeMap<String, InboundPools>,
 }
 
 /// The pools of one Sidecar object.

@@ -53,17 +53,6 @@ pub struct Answer {
     pub other: Option<(Target, u8)>,
 }
 
-/// The member `publicDns` in the JSON of the resource `drained`, which tells ingresses where visitors
-/// should go. The kinds of resources cannot grow, and proxies before 0.5.0 skip the member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct SteeringMember {
-    /// `None`: the cluster serves no zone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub public_dns: Option<Steering>,
-}
-
 impl Steering {
     /// Describes a zone in which no other cluster is known.
     #[must_use]

@@ -2,6 +2,8 @@
 
 #![allow(deprecated)]
 
+mod older_proxies;
+
 use isthmus_mesh::{
     failover::window::is_grpc_failure,
     request::{

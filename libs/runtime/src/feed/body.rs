@@ -27,11 +27,6 @@ impl Body {
         Some(Self::new(&resource.key(), &serde_json::to_vec(resource).ok()?))
     }
 
-    /// Returns true if the JSON under a key has members that [`Resource`] lacks. Encoding the resource again would lose them.
-    pub(in crate::feed) fn has_later_members(key: &str) -> bool {
-        key == isthmus_mesh::model::Drained::KEY || key.starts_with("sidecar/")
-    }
-
     /// Returns the key.
     #[must_use]
     pub fn key(&self) -> &str {
@@ -50,7 +45,8 @@ impl Body {
         lz77::decompress(key, compressed).unwrap_or_default()
     }
 
-    /// Returns the resource. The feed has read it before it delivered it, so `None` is not expected.
+    /// Returns the resource. The feed has read it before it delivered it, so `None` is expected only for a
+    /// kind that [`Resource`] lacks.
     #[must_use]
     pub fn resource(&self) -> Option<Resource> {
         Resource::from_json(&self.json()).ok()

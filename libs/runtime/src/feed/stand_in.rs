@@ -7,6 +7,7 @@
 //! - Routes of ingresses, splits, spill rules, drains and nodes only choose among what is allowed.
 //! - Telemetry and the heartbeat decide nothing about requests.
 //! - Connection rules close what is open already. The failover decision restricts new connections.
+//! - The further kinds choose among what is allowed, or limit the load on an application.
 //! - A transit exclusion has only names and skips unknown fields, so every release reads it.
 
 mod outline;

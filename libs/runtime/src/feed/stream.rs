@@ -1,12 +1,13 @@
 //! Keeps a stream to control open, delivers its updates, and sends acknowledgements, registrations and reports.
 
 mod decode;
+mod further;
 mod hello;
 mod trust_reports;
 
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use isthmus_mesh::{model::Resource, name::SpiffeId};
+use isthmus_mesh::{feed::internal::further::is_further, model::Resource, name::SpiffeId};
 use isthmus_wire::{
     buckets,
     feed::{self as wire, FeedRequest, FeedResponse, feed_client::FeedClient, feed_request::Request},
@@ -16,10 +17,11 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
-use self::{decode::decode, trust_reports::TrustReports};
+use self::{decode::decode, further::Further, trust_reports::TrustReports};
 use super::{
     AckHandle, Hello, Registration, Report, TraceCall, Update, Upsert,
     cache::{Cache, Entry},
+    internal::FurtherResources,
 };
 use crate::{backoff::Backoff, drain::Drain, grpc, identity::Identity, tls::AllowedPeers, trust::TrustRoots};
 
@@ -37,7 +39,7 @@ type Refusals = Vec<(String, String)>;
 
 /// The ends of the channels to the owner of the subscription.
 pub(super) struct Channels {
-    pub(super) updates: mpsc::Sender<Update>,
+    pub(super) updates: mpsc::Sender<(Update, FurtherResources)>,
     pub(super) reports: mpsc::Receiver<Report>,
     pub(super) registrations: watch::Receiver<Option<Registration>>,
     pub(super) subscriptions: watch::Receiver<BTreeSet<String>>,
@@ -52,6 +54,7 @@ pub(super) struct Subscriber {
     /// The node proxy of an ambient pod; otherwise empty.
     served_by: String,
     cache: Cache,
+    further: Further,
     channels: Channels,
     /// True if control answered a hello with digests, which only newer ones understand, as an older one. The next hello has
     /// the version of each resource.
@@ -88,6 +91,7 @@ impl Subscriber {
             hello,
             served_by: String::new(),
             cache: Cache::open(cache_dir),
+            further: Further::default(),
             channels,
             control_is_older: false,
             cached_roots: None,
@@ -138,6 +142,7 @@ impl Subscriber {
     async fn deliver_cached(&mut self) {
         let (run, cached) =
             self.cache.read(|good| (good.run.clone(), good.entries.iter().cloned().collect::<Vec<_>>()));
+        let further = self.further.follow(cached.iter().map(|entry| &entry.body), &[], true);
         let mut rest = cached.into_iter().peekable();
         while rest.peek().is_some() {
             let upserts: Vec<_> = rest.by_ref().take(DISK_UPDATE).filter_map(to_upsert).collect();
@@ -147,7 +152,7 @@ impl Subscriber {
             let ack = AckHandle(ack);
             let complete = rest.peek().is_none();
             let update = Update { upserts, removals: vec![], synced: false, complete, from_disk: true, ack };
-            if self.channels.updates.send(update).await.is_err() {
+            if self.channels.updates.send((update, further.clone())).await.is_err() {
                 return;
             }
             let refused: Vec<_> = match answer.await {
@@ -283,11 +288,16 @@ impl Subscriber {
         let refusals = message.refusals;
         let (ack, answer) = oneshot::channel();
         let entry = |upsert: &Upsert| Entry { version: upsert.version, body: upsert.body.clone() };
-        let upserts = good.iter().map(entry).collect();
+        let upserts: Vec<_> = good.iter().map(entry).chain(message.further).collect();
+        let further = self.further.follow(upserts.iter().map(|entry| &entry.body), &removals, synced);
         let ack = AckHandle(ack);
-        let removed = removals.clone();
+        let removed = removals.iter().filter(|key| !is_further(key)).cloned().collect();
         let update = Update { upserts: good, removals: removed, synced, complete: synced, from_disk: false, ack };
-        self.channels.updates.send(update).await.map_err(|_| Status::cancelled("the subscription was dropped"))?;
+        self.channels
+            .updates
+            .send((update, further))
+            .await
+            .map_err(|_| Status::cancelled("the subscription was dropped"))?;
         Ok(PendingUpdate { nonce, run, synced, upserts, removals, refusals, answer })
     }
 
@@ -357,7 +367,7 @@ async fn send(sender: &mpsc::Sender<FeedRequest>, request: Request) -> Result<()
     sender.send(request).await.map_err(|_| Status::unavailable("the stream is gone"))
 }
 
-/// Returns a stored resource as it is delivered.
+/// Returns a stored resource as it is delivered. `None` for a further kind.
 fn to_upsert(Entry { version, body }: Entry) -> Option<Upsert> {
     Some(Upsert { key: body.key().into(), version, resource: body.resource()?, body })
 }

@@ -4,7 +4,10 @@ use crate::support;
 use std::net::SocketAddr;
 
 use crate::support::{Root, within_limit};
-use isthmus_mesh::model::{Endpoints, Mesh, Resource, TrustBundles};
+use isthmus_mesh::{
+    feed::internal::further::{self, FurtherKind, Recipients},
+    model::{Endpoints, Mesh, Resource, TrustBundles},
+};
 use isthmus_runtime::{
     drain::Drain,
     feed::{self, Hello, Registration, Report, Reporter, Role, Update, Updates},
@@ -181,6 +184,56 @@ async fn accepted_resources_are_acknowledged_stored_and_delivered_first_after_a_
     cached.ack.accept();
     let second_hello = hello(&mut setup.stream().await).await;
     assert_eq!((second_hello.run.as_str(), second_hello.versions["mesh"]), ("run-1", 3));
+}
+
+/// A kind that only this test knows.
+#[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Greeting {
+    text: String,
+}
+
+impl FurtherKind for Greeting {
+    const NAME: &'static str = "greeting";
+    const RECIPIENTS: Recipients = Recipients::Proxies;
+    const NEEDS_FEDERATION: bool = false;
+}
+
+#[tokio::test]
+async fn a_further_kind_is_handed_out_by_its_type_and_outlasts_an_invalid_version_and_a_restart() {
+    let mut setup = Setup::new();
+    let drain = Drain::new();
+    let (mut updates, _reporter) = setup.subscribe(&drain);
+    let mut stream = setup.stream().await;
+    hello(&mut stream).await;
+    let greeting = Greeting { text: "hello".into() };
+    let (key, json) = further::encode(&greeting).unwrap();
+    let valid = WireResource { key: key.clone(), version: 5, body: json.into() };
+    let invalid = WireResource { key: key.clone(), version: 6, body: b"{".to_vec().into() };
+    for (resource, is_valid) in [(valid, true), (invalid, false)] {
+        stream.send(1, "run", vec![wire(3, &mesh(1)), resource], &[]).await;
+        let update = next(&mut updates).await;
+        assert_eq!(contents(&update), [("mesh", 3, &mesh(1))]);
+        assert_eq!(updates.further().get::<Greeting>(None).as_ref(), Some(&greeting));
+        update.ack.accept();
+        assert_eq!(matches!(stream.receive().await, ClientRequest::Ack(_)), is_valid);
+    }
+    let file = setup.dir.path().join("feed.json");
+    within_limit("the write", async {
+        while !file.exists() {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    drain.trigger().close("test");
+
+    let (mut updates, _reporter) = setup.subscribe(&Drain::new());
+    next(&mut updates).await.ack.accept();
+    assert_eq!(updates.further().get(None), Some(greeting));
+    let mut stream = setup.stream().await;
+    assert_eq!(hello(&mut stream).await.scoped_versions[&key], 5);
+    stream.send(1, "run", vec![], &[&key]).await;
+    assert!(next(&mut updates).await.removals.is_empty());
+    assert_eq!(updates.further().get::<Greeting>(None), None);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ mod zone_review;
 
 use std::{future::poll_fn, net::SocketAddr, pin::pin, rc::Rc, task::Poll, time::Duration};
 
-use isthmus_mesh::{internal::close_reason::CloseReason, name::ServiceName};
+use isthmus_mesh::{internal::close_reason::CloseReason, model::internal::Ejection, name::ServiceName};
 use isthmus_runtime::backoff::Backoff;
 use isthmus_wire::{
     movable::{BREAK_GRACE, Move, Position},
@@ -322,7 +322,7 @@ impl Mover {
 
 /// Returns true if a stream stops waiting for a repair, because no cluster will accept the local one again.
 fn ends_by_ejection(snapshot: &Snapshot, reason: Reason, waited: Duration) -> bool {
-    reason == Reason::Loss && waited >= EJECTION_WAIT && snapshot.federation_facts().is_ejected
+    reason == Reason::Loss && waited >= EJECTION_WAIT && snapshot.further::<Ejection>().is_some()
 }
 
 /// Waits for some time, or until the leg is lost.

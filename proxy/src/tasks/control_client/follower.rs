@@ -27,7 +27,6 @@ impl Follower {
         shared.outputs.follow_filters(|| shared.filters.access_logs());
         shared.policies.stage(upserts, removals);
         shared.gates.stage(upserts, removals);
-        shared.inbound_pools.update(&shared.config.namespace, upserts, removals);
         shared.istio.update(&shared.config, upserts, removals);
         refusals
     }

@@ -6,7 +6,6 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use h2::{RecvStream, server::SendResponse};
 use http::{HeaderMap, Request, Response};
-use isthmus_mesh::model::Resource;
 use tokio::net::TcpListener;
 
 use super::egress::{object, static_entry};
@@ -115,10 +114,6 @@ async fn sidecars_translate_where_a_port_or_a_filter_asks_for_it() {
         assert_translated(client.to, &client.authority).await;
         let resource = serde_json::to_string(&*mesh.compiled[0].resources["service/bookinfo/web"]).unwrap();
         assert!(!resource.contains("grpc_web"), "older sidecars would refuse {resource}");
-        if let Some(Resource::Filters(all)) = mesh.compiled[0].resources.get("filters/bookinfo").map(AsRef::as_ref) {
-            let split = isthmus_mesh::model::legacy::SplitFilters::from(all);
-            assert!(split.filters.is_empty(), "older sidecars would refuse {split:?}");
-        }
     }
     let outside = serve_grpc(([127, 0, 0, 1], 0).into()).await;
     mesh.apply(&static_entry("api.test", "GRPC-WEB", outside)).await;

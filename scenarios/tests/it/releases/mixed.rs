@@ -1,5 +1,7 @@
 //! One mesh with two releases, as during an upgrade that takes one cluster after the other.
 
+mod public_zone;
+
 use std::path::{Path, PathBuf};
 
 use isthmus_client::admin;

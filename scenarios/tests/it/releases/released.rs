@@ -101,11 +101,15 @@ impl Release {
         assert!(is_unpacked, "{} cannot be unpacked; are xz and tar installed?", archive.display());
     }
 
-    /// Returns a script that runs this release for processes of `clusters`, and `current` for all others. It tells them
-    /// apart by the path of the configuration file.
-    pub fn beside(&self, current: &Path, clusters: &[&str]) -> PathBuf {
-        let path = self.unpacked.path().join(format!("isthmus-of-{}", clusters.join("-")));
-        let patterns: Vec<_> = clusters.iter().map(|cluster| format!("*/clusters/{cluster}/*")).collect();
+    /// Returns a script that runs this release for some processes, and `current` for all others. It tells them apart by the
+    /// path of the configuration file. An element of `released` is a cluster, or `CLUSTER/PROCESS`.
+    pub fn beside(&self, current: &Path, released: &[&str]) -> PathBuf {
+        let path = self.unpacked.path().join(format!("isthmus-of-{}", released.join("-").replace('/', "-")));
+        let pattern = |name: &&str| match name.split_once('/') {
+            Some((cluster, process)) => format!("*/clusters/{cluster}/run/{process}.*"),
+            None => format!("*/clusters/{name}/*"),
+        };
+        let patterns: Vec<_> = released.iter().map(pattern).collect();
         let text = format!(
             "#!/bin/sh\ncase \"$*\" in\n{}) exec '{}' \"$@\" ;;\n*) exec '{}' \"$@\" ;;\nesac\n",
             patterns.join("|"),

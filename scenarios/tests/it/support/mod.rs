@@ -104,10 +104,14 @@ impl RunningMesh {
 
     /// Starts the mesh of a plan with this binary in each process.
     pub async fn start_with_binary(plan: Plan, binary: PathBuf) -> Self {
+        Self::start_of_file(plan, MeshFile::default(), binary).await
+    }
+
+    /// Also applies a mesh file.
+    pub async fn start_of_file(plan: Plan, file: MeshFile, binary: PathBuf) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let state = StateDir::new(dir.path()).expect("a state directory");
-        let (inner, _) =
-            Mesh::start(plan, MeshFile::default(), state, binary, &BTreeMap::new()).expect("the processes start");
+        let (inner, _) = Mesh::start(plan, file, state, binary, &BTreeMap::new()).expect("the processes start");
         let mesh = Self { inner, dir };
         if let Err(reason) = mesh.bring_up(|step| eprintln!("{step}")).await {
             mesh.print_logs();

@@ -8,7 +8,6 @@ use isthmus_mesh::{
     model::{
         ClientTlsMode, Resource, Service, SidecarScope, Sidecars,
         filter::{Action, Direction, Filter, Filters},
-        legacy::SplitFilters,
         security::{Applied, MtlsMode},
     },
     request::{
@@ -131,14 +130,9 @@ fn request(compiled: &Compiled, namespace: &str, labels: &Labels) -> Option<&'st
     let mut open = BTreeMap::from([("a proxy", true)]);
     for key in [None, Some(namespace)].map(Filters::key) {
         let Some(Resource::Filters(all)) = compiled.resources.get(&*key).map(AsRef::as_ref) else { continue };
-        let older = SplitFilters::from(all);
-        let mut of_version_2 = older.filters.iter().chain(&older.newer_filters).filter(|one| !one.is_fallback);
-        for (proxy, is_stopped) in [
-            ("a proxy", all.current().any(stops)),
-            ("a node proxy", all.for_shared_process().into_iter().any(stops)),
-            ("a proxy of wire version 2", of_version_2.any(stops)),
-            ("a proxy of wire version 1", older.filters.iter().any(stops)),
-        ] {
+        for (proxy, is_stopped) in
+            [("a proxy", all.current().any(stops)), ("a node proxy", all.for_shared_process().into_iter().any(stops))]
+        {
             *open.entry(proxy).or_insert(true) &= !is_stopped;
         }
     }

@@ -1,5 +1,5 @@
-//! What stands in for scripts at the proxies that do not run them: node proxies, for the scripts of a tenant, and proxies of
-//! wire version 1. A simple script becomes changes of headers, and any other guard a denial.
+//! What stands in for scripts at the proxies that do not run them: node proxies, for the scripts of a tenant.
+//! A simple script becomes changes of headers, and any other guard a denial.
 
 use std::collections::BTreeSet;
 

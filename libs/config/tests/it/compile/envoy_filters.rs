@@ -13,7 +13,6 @@ use isthmus_mesh::{
     model::{
         Resource,
         filter::{Action, Coding, ConnectionSettings, Direction, Filter, Filters, ProxyHeader},
-        legacy::SplitFilters,
     },
     request::filter::Chain,
 };
@@ -127,20 +126,6 @@ fn a_compressor_is_read_in_its_older_and_its_newer_form() {
     };
     assert_eq!((gzip.coding, gzip.level, gzip.min_length, gzip.removes_accept_encoding), (Coding::Gzip, 9, 100, true));
     assert_eq!((brotli.coding, brotli.min_length, &*brotli.content_types[0]), (Coding::Brotli, 30, "text/html"));
-}
-
-#[test]
-fn an_older_proxy_keeps_its_filters_and_denies_in_place_of_an_authorizer() {
-    let header = patch("VIRTUAL_HOST", "", "MERGE", "response_headers_to_remove: [server]");
-    let all = resource(&compile(&[&header, &http_filter("", "a", OPA), &manager("", "xff_num_trusted_hops: 1")]));
-    let split = SplitFilters::from(&all);
-    let older: Vec<_> = split.filters.iter().map(|filter| &filter.action).collect();
-    assert!(matches!(older[..], [Action::ResponseHeaders(_), denial] if *denial == Action::deny()), "{older:?}");
-    assert!(all.filters.iter().all(|filter| filter.action != Action::deny()));
-    let lenient = resource(&compile(&[&http_filter("", "a", &format!("{OPA}, failure_mode_allow: true"))]));
-    assert_eq!(SplitFilters::from(&lenient).filters, []);
-    let grpc_web = SplitFilters::from(&resource(&compile(&[&http_filter("", "a", "v3.GrpcWeb")])));
-    assert_eq!((grpc_web.filters.len(), grpc_web.newer_filters.len()), (0, 1));
 }
 
 #[test]

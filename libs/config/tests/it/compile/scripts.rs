@@ -9,7 +9,6 @@ use isthmus_config::{
 use isthmus_mesh::model::{
     Resource,
     filter::{Action, Filter, Filters, ScriptLimits},
-    legacy::SplitFilters,
 };
 
 use super::{
@@ -101,7 +100,6 @@ fn a_script_that_only_changes_headers_also_works_where_no_script_runs() {
     let own = filters(&compiled, Some("bookinfo"));
     assert_eq!(kinds(own.current()), ["script", "script"]);
     assert_eq!(kinds(own.for_shared_process()), ["headers"]);
-    assert_eq!(kinds(&SplitFilters::from(own).filters), ["headers"], "what release 0.2.0 reads");
 
     let compiled = with_details(&[extension("istio-system/a", "", SIMPLE)]);
     assert_eq!(kinds(filters(&compiled, None).for_shared_process()), ["script"]);

@@ -1,7 +1,4 @@
 //! The hosts that a drain withdraws from outside load balancers.
-//!
-//! They travel as a further member in the JSON of the resource [`Drained`](crate::model::Drained), whose type cannot
-//! grow. Releases before 0.5.0 neither send nor read that member.
 
 use std::collections::BTreeMap;
 

@@ -11,13 +11,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use isthmus_mesh::model::{Resource, legacy::SplitFilters};
+use isthmus_mesh::{
+    feed::internal::further::{self, is_further},
+    model::Resource,
+};
 use parking_lot::Mutex;
 use serde::{
     Deserialize, Deserializer, Serialize,
-    de::{DeserializeOwned, MapAccess, Visitor},
+    de::{DeserializeOwned, IgnoredAny, MapAccess, Visitor},
 };
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::{Entries, Entry, LastKnownGood};
 use crate::{
@@ -52,6 +55,14 @@ struct JournalLine {
     #[serde(deserialize_with = "read_entries")]
     upserts: Entries,
     removals: Vec<String>,
+}
+
+/// A resource in either file.
+#[derive(Deserialize)]
+struct StoredEntry<'a> {
+    version: u64,
+    #[serde(borrow)]
+    resource: &'a RawValue,
 }
 
 /// The files.
@@ -145,22 +156,11 @@ fn write_file(file: &mut dyn Write, run: &str, generation: &str, entries: &Entri
     file.flush()
 }
 
-/// Returns a resource as it came, but filters in two lists. After a rollback, release 0.2.0 would start without the filters
-/// of a single list, and a node proxy of 0.3.0 would run the scripts of every namespace.
-fn stored_form(body: &Body) -> serde_json::Result<Vec<u8>> {
-    if body.key().starts_with("filters/")
-        && let Some(Resource::Filters(filters)) = body.resource()
-    {
-        return serde_json::to_vec(&SplitFilters::from(&filters));
-    }
-    Ok(body.json())
-}
-
 fn write_entries<'a>(file: &mut impl Write, entries: impl Iterator<Item = &'a Entry>) -> io::Result<()> {
     let mut separator = "{";
     for Entry { version, body } in entries {
         write!(file, r#"{separator}{}:{{"version":{version},"resource":"#, serde_json::to_string(body.key())?)?;
-        file.write_all(&stored_form(body)?)?;
+        file.write_all(&body.json())?;
         file.write_all(b"}")?;
         separator = ",";
     }
@@ -217,8 +217,10 @@ fn read_entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D
 
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Entries, A::Error> {
             let mut entries = Entries::default();
-            while let Some((key, value)) = map.next_entry::<String, Value>()? {
-                match read_entry(&key, &value).or_else(|| denial(&key, &value)) {
+            while let Some((key, value)) = map.next_entry::<String, Box<RawValue>>()? {
+                let stored = serde_json::from_str::<StoredEntry<'_>>(value.get()).ok();
+                let json = stored.as_ref().map_or("", |stored| stored.resource.get()).as_bytes();
+                match stored.and_then(|stored| read_entry(&key, stored.version, json)).or_else(|| denial(&key, json)) {
                     Some(entry) => drop(entries.insert(entry)),
                     None => {
                         tracing::info!(key, "a stored resource cannot be read by this build; requesting it again");
@@ -232,22 +234,31 @@ fn read_entries<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D
     deserializer.deserialize_map(Reader)
 }
 
-fn read_entry(key: &str, value: &Value) -> Option<Entry> {
-    let version = value.get("version")?.as_u64()?;
-    let resource = value.get("resource")?;
-    // Reading from the value itself would compile the model's deserializer a second time.
-    let json = resource.to_string();
-    let read = Resource::from_json(json.as_bytes()).ok()?;
-    // The fields have the order in which control writes them, so the bytes are usually the same.
-    let body =
-        if Body::has_later_members(key) { Body::new(&read.key(), json.as_bytes()) } else { Body::encode(&read)? };
-    (body.key() == key).then_some(Entry { version, body })
+/// Returns a resource with its stored bytes, because encoding it again would lose the members that this build does not know.
+fn read_entry(key: &str, version: u64, json: &[u8]) -> Option<Entry> {
+    if is_further(key) {
+        return further::check(key, json).is_ok().then(|| Entry { version, body: Body::new(key, json) });
+    }
+    let read = Resource::from_json(json).ok().filter(|read| read.key() == key)?;
+    let is_old_form = matches!(read, Resource::Filters(_)) && has_two_lists(json);
+    let body = if is_old_form { Body::encode(&read)? } else { Body::new(key, json) };
+    Some(Entry { version, body })
+}
+
+/// Returns true for filters in the form in which releases up to 0.5.0 store them. They have the version of the form that
+/// control has sent, so control would never replace them.
+fn has_two_lists(json: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Lists {
+        newer_filters: Option<IgnoredAny>,
+        complete: Option<IgnoredAny>,
+    }
+    serde_json::from_slice(json).is_ok_and(|lists: Lists| lists.newer_filters.is_some() || lists.complete.is_some())
 }
 
 /// Returns what stands for a restriction that cannot be read, until control has sent it again.
-fn denial(key: &str, value: &Value) -> Option<Entry> {
-    let json = value.get("resource").map(Value::to_string).unwrap_or_default();
-    Some(Entry { version: 0, body: Body::encode(&stand_in::denial(key, json.as_bytes())?)? })
+fn denial(key: &str, json: &[u8]) -> Option<Entry> {
+    Some(Entry { version: 0, body: Body::encode(&stand_in::denial(key, json)?)? })
 }
 
 #[cfg(test)]

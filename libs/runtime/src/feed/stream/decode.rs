@@ -2,11 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use isthmus_mesh::model::{Resource, partial};
+use isthmus_mesh::{
+    feed::internal::further::{self, is_further},
+    model::{Resource, partial},
+};
 use isthmus_wire::feed::{self as wire, FeedResponse};
 
 use super::{
-    super::{Body, Upsert, cache::Entries, stand_in},
+    super::{
+        Body, Upsert,
+        cache::{Entries, Entry},
+        stand_in,
+    },
     Refusals,
 };
 
@@ -17,6 +24,8 @@ const MAX_RESOURCES: usize = 200_000;
 /// What a message changes.
 pub(super) struct Message {
     pub(super) upserts: Vec<Upsert>,
+    /// The new and changed resources of further kinds.
+    pub(super) further: Vec<Entry>,
     pub(super) removals: Vec<String>,
     /// Keys that cannot be used, and the reasons.
     pub(super) refusals: Refusals,
@@ -27,6 +36,7 @@ pub(super) fn decode(response: FeedResponse, known: &Entries) -> Message {
     let FeedResponse { upserts: sent, mut removals, complete, partial, .. } = response;
     removals.extend(others_in(&complete, &sent, known));
     let mut upserts = vec![];
+    let mut further = vec![];
     let mut refusals = vec![];
     let mut room = MAX_RESOURCES.saturating_sub(known.len());
     for resource in sent {
@@ -34,22 +44,25 @@ pub(super) fn decode(response: FeedResponse, known: &Entries) -> Message {
         let is_new = known.get(&resource.key).is_none();
         let fits = !is_new || room > 0;
         room = room.saturating_sub(usize::from(is_new));
-        let parsed = if fits { parse(&resource) } else { Err("too many resources".to_owned()) };
-        match parsed {
-            Ok(upsert) => upserts.push(upsert),
-            Err(reason) => {
-                // Beyond the limit, stand-ins for services would take the room that their resources were refused.
-                if is_new && (fits || !stand_in::is_of_service(&resource.key)) {
-                    upserts.extend(stand_in::denial(&resource.key, &resource.body).and_then(unversioned));
-                }
-                refusals.push((resource.key, reason));
+        let taken = if !fits {
+            Err("too many resources".to_owned())
+        } else if is_further(&resource.key) {
+            parse_further(&resource).map(|entry| further.push(entry))
+        } else {
+            parse(&resource).map(|upsert| upserts.push(upsert))
+        };
+        if let Err(reason) = taken {
+            // Beyond the limit, stand-ins for services would take the room that their resources were refused.
+            if is_new && (fits || !stand_in::is_of_service(&resource.key)) {
+                upserts.extend(stand_in::denial(&resource.key, &resource.body).and_then(unversioned));
             }
+            refusals.push((resource.key, reason));
         }
     }
     if partial {
         (upserts, removals) = merge_partial(upserts, removals, known);
     }
-    Message { upserts, removals, refusals }
+    Message { upserts, further, removals, refusals }
 }
 
 /// Returns the keys that the client has in buckets that were sent completely, and that were not sent.
@@ -64,8 +77,7 @@ fn others_in(complete: &[u32], sent: &[wire::Resource], known: &Entries) -> Vec<
 }
 
 fn parse(resource: &wire::Resource) -> Result<Upsert, String> {
-    let read = Resource::from_json(&resource.body)
-        .map_err(|error| format!("it cannot be read, control may be newer than this build: {error}"))?;
+    let read = Resource::from_json(&resource.body).map_err(|error| unreadable(&error))?;
     if read.key() != resource.key {
         return Err(format!("its content has the key {:?}", read.key()));
     }
@@ -74,12 +86,19 @@ fn parse(resource: &wire::Resource) -> Result<Upsert, String> {
     Ok(Upsert { key, version: resource.version, resource: read, body })
 }
 
+fn parse_further(resource: &wire::Resource) -> Result<Entry, String> {
+    further::check(&resource.key, &resource.body).map_err(|error| unreadable(&error))?;
+    Ok(Entry { version: resource.version, body: Body::new(&resource.key, &resource.body) })
+}
+
+fn unreadable(error: &serde_json::Error) -> String {
+    format!("it cannot be read, control may be newer than this build: {error}")
+}
+
 /// Completes a message in which control describes only its own cluster with what is known of other clusters. The result has
 /// version 0, because control has no version of it.
 fn merge_partial(upserts: Vec<Upsert>, removals: Vec<String>, known: &Entries) -> (Vec<Upsert>, Vec<String>) {
-    // These have nothing to merge, and must keep their bytes.
-    let (whole, upserts): (Vec<_>, Vec<_>) =
-        upserts.into_iter().partition(|upsert| Body::has_later_members(&upsert.key));
+    let mut received: BTreeMap<_, _> = upserts.iter().map(|upsert| (upsert.key.to_string(), upsert.clone())).collect();
     let upserts: Vec<_> = upserts.into_iter().map(|upsert| upsert.resource).collect();
     let mut keys: BTreeSet<String> = upserts.iter().map(Resource::key).chain(removals.iter().cloned()).collect();
     // Whether other clusters have a service depends on its endpoints. The key of a routing names the callers first.
@@ -92,8 +111,17 @@ fn merge_partial(upserts: Vec<Upsert>, removals: Vec<String>, known: &Entries) -
     });
     let before: BTreeMap<String, Resource> = before.collect();
     let (upserts, removals) = partial::merge_partial(|key| before.get(key), upserts, removals);
-    let whole = whole.into_iter().map(|upsert| Upsert { version: 0, ..upsert });
-    (upserts.into_iter().filter_map(unversioned).chain(whole).collect(), removals)
+    // Encoding a resource again would lose the members that this build does not know.
+    let with_body = |merged: Resource| {
+        let key = merged.key();
+        let body = match received.remove(&key) {
+            Some(upsert) if upsert.resource == merged => upsert.body,
+            _ if before.get(&key) == Some(&merged) => known.get(&key)?.body.clone(),
+            _ => Body::encode(&merged)?,
+        };
+        Some(Upsert { key: key.into(), version: 0, resource: merged, body })
+    };
+    (upserts.into_iter().filter_map(with_body).collect(), removals)
 }
 
 fn unversioned(resource: Resource) -> Option<Upsert> {
@@ -105,10 +133,10 @@ fn unversioned(resource: Resource) -> Option<Upsert> {
 mod tests {
     use isthmus_mesh::model::security::Security;
 
-    use super::{super::super::cache::Entry, *};
+    use super::*;
 
     #[test]
-    fn a_partial_update_keeps_the_later_members_of_a_drain() {
+    fn a_partial_update_keeps_the_bytes_of_what_it_does_not_change() {
         let body = br#"{"kind":"drained","cluster":"drain-east","servedElsewhere":{"www.test":false}}"#;
         let upserts = vec![wire::Resource { key: "drained".into(), version: 2, body: body.to_vec().into() }];
         let message = decode(FeedResponse { upserts, partial: true, ..FeedResponse::default() }, &Entries::default());

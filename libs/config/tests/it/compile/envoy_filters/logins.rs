@@ -2,11 +2,7 @@
 
 use isthmus_config::compile::finding::Kind;
 use isthmus_mesh::{
-    model::{
-        Resource,
-        filter::{Action, Filter},
-        legacy::SplitFilters,
-    },
+    model::filter::{Action, Filter},
     request::filter::Chain,
 };
 
@@ -69,15 +65,9 @@ fn an_authorizer_whose_metadata_nothing_sets_is_always_asked() {
 }
 
 #[test]
-fn an_older_proxy_denies_in_place_of_jwt_authn_and_gets_no_exemption_for_a_gateway() {
+fn an_exemption_from_jwt_authn_for_a_gateway_is_a_filter_of_its_own() {
     let exemption = "typed_per_filter_config: {jwt: {'@type': v3.FilterConfig, disabled: true}}";
     let of_gateway = patch("HTTP_ROUTE", "routeConfiguration: {gateway: shop/edge}", "MERGE", exemption);
     let all = resource(&compile(&[&jwt_authn(SERVICE, "{provider_name: id}"), &of_gateway]));
     assert_eq!(all.filters.len(), 2);
-    let split = SplitFilters::from(&all);
-    let [denial] = &split.filters[..] else { panic!("{split:?}") };
-    assert!(denial.action == Action::deny() && !denial.is_fallback && split.newer_filters.is_empty(), "{split:?}");
-    // A proxy keeps this form on disk, and must read all filters back from it.
-    let stored = Resource::from_json(&serde_json::to_vec(&split).unwrap()).unwrap();
-    assert!(matches!(stored, Resource::Filters(stored) if stored == all));
 }

@@ -8,7 +8,6 @@ use isthmus_mesh::{
         TcpKeepalive,
         filter::Action,
         ingress::{Termination, TlsVersion},
-        legacy::SplitFilters,
     },
     request::filter::Chain,
 };
@@ -75,11 +74,10 @@ fn a_tcp_proxy_has_a_log_of_its_own() {
 }
 
 #[test]
-fn neither_older_proxies_nor_node_proxies_get_the_logs_and_options_of_a_namespace() {
+fn node_proxies_do_not_get_the_logs_and_options_of_a_namespace() {
     let all = resource(&compile(&[&manager("", &format!("{LOG}, max_request_headers_kb: 200"))]));
     assert_eq!(all.filters.len(), 2);
-    let older = SplitFilters::from(&all);
-    assert!(older.filters.is_empty() && older.newer_filters.is_empty() && all.for_shared_process().is_empty());
+    assert!(all.for_shared_process().is_empty());
 }
 
 #[test]

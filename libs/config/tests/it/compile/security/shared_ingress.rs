@@ -8,9 +8,8 @@ use isthmus_config::{
 };
 use isthmus_mesh::{
     model::{
-        filter::{Direction, Filters, Property},
+        filter::{Direction, Filters},
         ingress::{TARGET_PORTS, own_labels},
-        legacy::SplitFilters,
         proxy::Proxy,
         security::internal::IngressPolicies,
     },
@@ -231,15 +230,6 @@ fn the_table_of_policies_lists_each_gateway_that_has_any() {
     let rows = explain::policies(&ProxyView::new(proxy, compiled.resources.values().cloned()));
     assert_eq!(Vec::from_iter(rows.iter().map(|row| row.action)), ["STAGE", "ALLOW", "DENY", "STAGE", "ALLOW"]);
     assert!(rows[0].detail.ends_with("blogs/edge"));
-}
-
-#[test]
-fn a_proxy_of_wire_version_2_gets_one_form_of_a_filter() {
-    let compiled = with_guard(&team("blogs", 3306), &extension("WasmPlugin", "blogs/a", "url: a.wasm")).compile();
-    let Resource::Filters(all) = &*compiled.resources[&*Filters::key(None)] else { panic!() };
-    let [denial] = SplitFilters::from(all).filters.try_into().unwrap();
-    let has = |property| denial.conditions.iter().any(|condition| condition.property == property);
-    assert!(has(Property::Host) && !has(Property::Gateway));
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! How wire versions before 3 spell waypoints: in the labels of targets, under names that no pod can have. A marked target
 //! selects nothing at a proxy of wire version 1, which knows no waypoints.
 
+mod compat;
+
 use super::{Account, Binding};
 use crate::model::security::{Labels, Target};
 
@@ -21,25 +23,6 @@ pub enum Mark<'a> {
 }
 
 impl<'a> Mark<'a> {
-    /// Returns a target with this mark, for the workloads of `target` that have none of the labels in `without`.
-    #[must_use]
-    pub fn on(self, target: &Target, without: &[&str]) -> Target {
-        let text = match self {
-            Self::Policy => "policy".to_owned(),
-            Self::Binding(Binding { account, serves_ingress: false }) => format!("binding/{account}"),
-            Self::Binding(Binding { account, serves_ingress: true }) => format!("binding-with-ingress/{account}"),
-            Self::Ingress(account) => format!("ingress/{account}"),
-        };
-        let mut marked = target.clone();
-        marked.labels.insert(MARK.into(), text);
-        marked.without_labels.clear();
-        marked.services.clear();
-        marked.service_port = None;
-        let absent = without.iter().copied().chain(target.without_labels.iter().map(String::as_str));
-        marked.labels.extend(absent.map(|name| (format!("{WITHOUT}{name}"), String::new())));
-        marked
-    }
-
     /// Returns a target as it was before it got its mark.
     pub(in crate::model) fn strip(marked: &Target) -> Target {
         let mut target = marked.clone();

@@ -71,15 +71,13 @@ fn the_journal_stays_smaller_than_the_file_or_its_minimum_and_another_files_jour
 }
 
 #[test]
-fn filters_are_stored_in_the_form_that_earlier_releases_read() {
+fn filters_that_an_earlier_release_has_stored_in_two_lists_become_one_list() {
     let filter = r#"{"origin":"a","labels":{},"directions":[],"level":"route","conditions":[],"action":"grpcWeb"}"#;
-    let json = format!(r#"{{"kind":"filters","namespace":"shop","filters":[{filter}]}}"#);
-    let entry = Entry { version: 1, body: Body::new("filters/shop", json.as_bytes()) };
-    let mut written = vec![];
-    write_entries(&mut written, std::iter::once(&entry)).unwrap();
-    assert!(String::from_utf8_lossy(&written).contains(&format!(r#""filters":[],"newer_filters":[{filter}]"#)));
-    let read = read_entries(&mut serde_json::Deserializer::from_slice(&written)).unwrap();
-    assert_eq!(read.get("filters/shop").unwrap().body.resource(), entry.body.resource());
+    let one_list = format!(r#"{{"kind":"filters","namespace":"shop","filters":[{filter}]}}"#);
+    for second in ["newer_filters", "complete"] {
+        let stored = format!(r#"{{"kind":"filters","namespace":"shop","filters":[],"{second}":[{filter}]}}"#);
+        assert_eq!(read_entry("filters/shop", 1, stored.as_bytes()).unwrap().body.json(), one_list.as_bytes());
+    }
 }
 
 #[test]
@@ -126,9 +124,19 @@ fn half_of_an_update_is_not_stored() {
 }
 
 #[test]
-fn a_stored_drain_keeps_its_later_members() {
-    let resource =
-        serde_json::json!({"kind": "drained", "cluster": "drain-east", "servedElsewhere": {"www.test": false}});
-    let entry = read_entry("drained", &serde_json::json!({"version": 7, "resource": resource})).unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&entry.body.json()).unwrap(), resource);
+fn a_stored_resource_keeps_its_bytes_even_if_this_build_does_not_know_all_of_them() {
+    let entries = [
+        ("drained", r#"{"kind":"drained","cluster":"drain-east","servedElsewhere":{"www.test":false}}"#),
+        ("sidecar/shop", r#"{"kind":"sidecars","scopes":[],"newer":1,"namespace":"shop"}"#),
+        ("further/proxies/*/hologram", r#"{"kind":"hologram","content":{"z":1.0,"a":2}}"#),
+    ];
+    let entries = entries.map(|(key, json)| Entry { version: 7, body: Body::new(key, json.as_bytes()) });
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = Store::open(dir.path().to_owned()).0;
+    let last_good = Mutex::default();
+    // The first goes into `feed.json`, and the others into the journal.
+    for entry in entries {
+        write(&mut store, &last_good, vec![entry], &[]);
+    }
+    assert_eq!(Store::open(dir.path().to_owned()).2, last_good.lock().entries);
 }

@@ -1,5 +1,6 @@
 //! Telemetry for proxies before wire version 3. They refuse a whole resource if its CEL has an accessor of times or an
-//! unknown name, so they get an expression without a value in place of such a one.
+//! unknown name, so they get an expression without a value in place of such a one. Control no longer serves them.
+#![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
 
 use serde_json::{Map, Value};
 
@@ -14,6 +15,7 @@ use super::{
 /// Every release reads this, and finds no value for it.
 const NO_VALUE: &str = "1/0";
 
+#[doc(hidden)]
 impl MeshConfig {
     /// Replaces the expressions that older proxies refuse.
     pub fn downgrade(&mut self) {
@@ -38,6 +40,7 @@ impl MeshConfig {
     }
 }
 
+#[doc(hidden)]
 impl TelemetrySpec {
     /// Replaces the expressions that older proxies refuse. A log with such a filter gets every request.
     pub fn downgrade(&mut self) {

@@ -1,0 +1,3 @@
+//! What the feed carries beside the [`model`](crate::model). None of it is offered to other programs.
+
+pub mod internal;

@@ -1,0 +1,3 @@
+//! What only the crates of Isthmus share. Any release may change it.
+
+pub mod further;
