@@ -28,7 +28,8 @@ fn file(more_keys: &str) -> tempfile::NamedTempFile {
 fn probing(cluster: &Cluster, port: u16) -> Config {
     let keys = cluster.sidecar_config("details", "details", 0, resources(cluster, &[], vec![], vec![]));
     let config = serde_json::from_value(serde_json::to_value(keys).unwrap()).unwrap();
-    Config { readiness_port: Some(port), ..config }
+    // An application does not see a check of its port alone.
+    Config { readiness_port: Some(port), probe_path: Some("/health".into()), ..config }
 }
 
 #[tokio::test]
