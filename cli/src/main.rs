@@ -1,6 +1,6 @@
 //! `isthmus`: the components of the mesh and the commands for operators, in one program.
 //!
-//! The command line is defined in [`isthmus_args`], and the commands for operators are in [`isthmus_commands`].
+//! The command line and the commands for operators are in [`isthmus_commands`].
 //! On macOS and Windows the program has only the commands for Kubernetes.
 //!
 //! | module | content |
@@ -30,7 +30,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::FromArgMatches;
 use clap_complete::{CompleteEnv, env::Shells};
-use isthmus_args::{Cli, Command, FederationArgs, LaterCli, LaterOptions, RoleCommand};
+use isthmus_commands::internal::{self as commands, Command, CommandLine, FederationArgs, RoleCommand};
+use isthmus_kubernetes::kubectl::kubeconfig::current_context;
 
 /// Environment variable with the name of the shell that requests completions. The script of [`Command::Completion`]
 /// sets it.
@@ -43,35 +44,24 @@ fn main() -> ExitCode {
     }
     // Prints completions and exits if a shell requests them.
     CompleteEnv::with_factory(command_line).var(COMPLETION_VARIABLE).complete();
-    let matches = command_line().get_matches();
-    if let Some(cli) = LaterCli::from_matches(&matches).unwrap_or_else(|error| error.exit()) {
-        return program::run(|| isthmus_commands::run_later(cli));
-    }
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let later = LaterOptions::from_matches(&matches).unwrap_or_else(|error| error.exit());
-    program::run(|| dispatch(cli, &later))
+    let line = CommandLine::from_arg_matches(&command_line().get_matches()).unwrap_or_else(|error| error.exit());
+    program::run(|| dispatch(line))
 }
 
 fn command_line() -> clap::Command {
-    isthmus_args::command().version(program::VERSION)
+    commands::definition().version(program::VERSION)
 }
 
-fn dispatch(cli: Cli, later: &LaterOptions) -> anyhow::Result<()> {
-    let Cli { command, state_dir: state, mut contexts } = cli;
-    if !later.change_mesh() {
-        contexts = contexts
-            .or_current(isthmus_kubernetes::kubectl::kubeconfig::current_context, &command, || state.has_mesh());
-    }
-    contexts.check_supported(&command)?;
-    contexts.check_state_dir(&command, &state)?;
-    match command {
+fn dispatch(mut line: CommandLine) -> anyhow::Result<()> {
+    line.choose_contexts(current_context)?;
+    match line.command {
         Command::Role(RoleCommand::Federation(FederationArgs { command: Some(_), .. })) => {
-            isthmus_commands::run_with(command, later, contexts, state, program::VERSION)
+            commands::run(line, program::VERSION)
         }
         #[cfg(target_os = "linux")]
         Command::Role(role) => roles::run(role),
         #[cfg(target_os = "linux")]
-        Command::Run(args) => isthmus_run::launch_with(&state.resolve()?, &args, &later.run),
+        Command::Run(args) => isthmus_run::internal::exec(&line.state_dir.resolve()?, &args),
         #[cfg(target_os = "linux")]
         Command::RunRelay { request } => isthmus_run::relay(&request),
         #[cfg(target_os = "linux")]
@@ -82,7 +72,7 @@ fn dispatch(cli: Cli, later: &LaterOptions) -> anyhow::Result<()> {
         Command::CniPlugin => cni_plugin::run(),
         Command::Completion { shell } => print_completion(shell),
         Command::Man { directory } => man::write_pages(command_line(), &directory),
-        command => isthmus_commands::run_with(command, later, contexts, state, program::VERSION),
+        _ => commands::run(line, program::VERSION),
     }
 }
 

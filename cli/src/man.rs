@@ -4,6 +4,7 @@ use std::{io, path::Path};
 
 use anyhow::{Context, Result};
 use clap_mangen::Man;
+use isthmus_commands::internal::COMPONENTS;
 use isthmus_mesh::selector::RELEASE;
 
 /// Writes `isthmus.1`, `isthmus-up.1` and so on.
@@ -12,7 +13,7 @@ use isthmus_mesh::selector::RELEASE;
 /// Fails if the directory cannot be created or written.
 pub fn write_pages(command: clap::Command, directory: &Path) -> Result<()> {
     let mut command = command.disable_help_subcommand(true);
-    for name in isthmus_args::COMPONENTS {
+    for name in COMPONENTS {
         command = command.mut_subcommand(name, |component| component.hide(false));
     }
     // This gives each subcommand its full name.
@@ -40,7 +41,7 @@ mod tests {
     fn nested_commands_get_pages_with_their_options() {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path().join("man1");
-        write_pages(isthmus_args::command(), &directory).unwrap();
+        write_pages(isthmus_commands::internal::definition(), &directory).unwrap();
         let page = |name| std::fs::read_to_string(directory.join(name)).unwrap();
         assert!(page("isthmus.1").contains("isthmus\\-up(1)"));
         assert!(page("isthmus-up.1").contains(&format!(r#".TH isthmus-up 1 "" "Isthmus {RELEASE}""#)));

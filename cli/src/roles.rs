@@ -5,7 +5,7 @@ mod proxy_program;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use isthmus_args::RoleCommand;
+use isthmus_commands::internal::RoleCommand;
 use isthmus_runtime::{
     config::load_yaml,
     drain::{Drain, GRACE_PERIOD},

@@ -1,19 +1,13 @@
-//! `isthmus expose` and `forward`: servers and clients that run by themselves.
+//! The options that `isthmus expose` and `forward` share.
 
-pub(crate) mod options;
 pub(crate) mod server_address;
 
-use std::net::IpAddr;
-
-use anyhow::{Result, ensure};
 use clap::Args;
-use isthmus_localmesh::plan::workload_spec::{DEFAULT_NAMESPACE, PortForward, PortSpec};
+use isthmus_localmesh::plan::workload_spec::DEFAULT_NAMESPACE;
 use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
 
 use crate::completion::complete_cluster;
-
-const MAX_PATH_LENGTH: usize = 1024;
 
 #[derive(Debug, Args)]
 pub struct StoredWorkloadArgs {
@@ -33,40 +27,4 @@ pub struct StoredWorkloadArgs {
     pub remove: bool,
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-#[derive(Debug, Args)]
-pub struct ExposeArgs {
-    /// A port of the service, with the server's port if that differs. The health check uses the first.
-    #[arg(long, value_name = "PORT[:TARGET][/PROTOCOL]", requires = "name", conflicts_with = "remove")]
-    pub port: Vec<PortSpec>,
-    /// The address of the server, on this machine or in its network.
-    #[arg(long, value_name = "IP", default_value = "127.0.0.1", requires = "port")]
-    pub address: IpAddr,
-    /// A path that a healthy server answers with a status from 200 to 399 [default: check only the port].
-    #[arg(long, value_name = "PATH", value_parser = parse_path, requires = "port")]
-    pub health_path: Option<String>,
-    /// Let other clusters call the service.
-    #[arg(long, requires = "port")]
-    pub export: bool,
-    #[command(flatten)]
-    pub workload: StoredWorkloadArgs,
-}
-
-#[derive(Debug, Args)]
-pub struct ForwardArgs {
-    #[command(flatten)]
-    pub workload: StoredWorkloadArgs,
-    /// Up to 32 local ports, each with its service, such as 8080:reviews.bookinfo:9080.
-    #[arg(value_name = "LOCAL_PORT:SERVICE:PORT", num_args = 1..=32, conflicts_with = "remove")]
-    pub ports: Vec<PortForward>,
-}
-
-fn parse_path(text: &str) -> Result<String> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%?&=:,+@".contains(&byte));
-    ensure!(
-        text.starts_with('/') && is_plain && text.len() <= MAX_PATH_LENGTH,
-        "write a percent-encoded path of up to {MAX_PATH_LENGTH} characters, such as /healthz"
-    );
-    Ok(text.to_owned())
 }

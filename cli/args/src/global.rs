@@ -18,3 +18,10 @@ pub struct ContextArgs {
     #[arg(long, global = true, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 }
+
+impl ContextArgs {
+    /// Returns true if the user selected a Kubernetes cluster.
+    pub fn is_given(&self) -> bool {
+        !self.context.is_empty() || self.kubeconfig.is_some()
+    }
+}

@@ -1,8 +1,8 @@
-//! `isthmus install`, `upgrade` and `uninstall`.
+//! Options of `isthmus install` and `uninstall`, and those that `upgrade` and `join` share with them.
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use isthmus_chart::settings::Setting;
 use isthmus_mesh::name::{ClusterName, MeshDomain};
 use isthmus_output::OutputArgs;
@@ -11,22 +11,6 @@ use super::duration::parse_simple_duration;
 
 /// How long a join waits for the installation; images may be pulled over a slow connection.
 const JOIN_INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
-
-#[derive(Debug, Subcommand)]
-pub enum InstallCommand {
-    /// Install the mesh in a Kubernetes cluster.
-    ///
-    /// Creates the same objects as the Helm chart. Connect clusters with `isthmus token create` and `isthmus join`.
-    Install(InstallArgs),
-    /// Upgrade the mesh in a Kubernetes cluster, with its CRDs, to this program's version.
-    ///
-    /// Keeps the settings of the installation, except for those given here. Sidecars are upgraded when their pods restart.
-    Upgrade(UpgradeArgs),
-    /// Remove the mesh from a Kubernetes cluster, and print what remains.
-    ///
-    /// Removes the webhooks first, so that pods can always start.
-    Uninstall(UninstallArgs),
-}
 
 #[derive(Debug, Args)]
 pub struct InstallArgs {
@@ -38,23 +22,6 @@ pub struct InstallArgs {
     pub mesh: Option<MeshDomain>,
     #[command(flatten)]
     pub rollout: RolloutArgs,
-}
-
-#[derive(Debug, Args)]
-pub struct UpgradeArgs {
-    #[command(flatten)]
-    pub rollout: RolloutArgs,
-    /// Reset a value of the Helm chart to its default, such as gateway.service.loadBalancerClass; can be repeated.
-    #[arg(long, value_name = "KEY")]
-    pub unset: Vec<String>,
-}
-
-#[derive(Debug, Default, Args)]
-#[non_exhaustive]
-pub struct UpgradeOptions {
-    /// Upgrade even if the new release would deny running traffic in the place of a guard that it cannot use.
-    #[arg(long)]
-    pub force: bool,
 }
 
 #[derive(Clone, Debug, Args)]

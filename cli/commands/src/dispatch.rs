@@ -1,25 +1,28 @@
 //! Calls the function of each command.
 
 use isthmus_access::target::MeshTarget;
-use isthmus_args::{
-    ClusterCommand, Command, ContextArgs, Effect, FederationArgs, InstallCommand, LaterCli, LaterCommand,
-    LaterMembersCommand, LaterOptions, LinkCommand, ListCommand, RoleCommand, StateDirArg,
-};
-use isthmus_install::{ambient_removal, dns_zone, install, uninstall};
+use isthmus_args::{ContextArgs, Effect, LinkCommand, ListCommand, StateDirArg};
+use isthmus_install::{ambient_removal, dns_zone, install, internal::upgrade, uninstall};
 use isthmus_output::terminal;
 
 #[cfg(target_os = "linux")]
 use crate::machine;
 use crate::{
     address,
+    command_line::{
+        Command, CommandLine,
+        cluster::ClusterCommand,
+        roles::{FederationArgs, RoleCommand},
+    },
     dashboard::{
         self,
         traffic::{self, View},
     },
     diagnostics::{self, link_test},
-    failover, federation, inject,
+    failover::{self, drain},
+    federation, inject,
     inspect::{analyze, authz, explain, listing, proxy_config, trace},
-    members, node, rollout, rotate_key, status, switchover, trust, version,
+    members, node, rollout, status, switchover, trust, version,
 };
 
 /// Runs a command for operators. `build` is the version of the program with its commit, which no library knows, so
@@ -27,52 +30,14 @@ use crate::{
 ///
 /// # Errors
 /// Fails if the command does.
-pub fn run(command: Command, contexts: ContextArgs, state: StateDirArg, build: &str) -> anyhow::Result<()> {
-    run_with(command, &LaterOptions::default(), contexts, state, build)
-}
-
-/// Does what [`run`] does, with the options that were added after release 0.4.0.
-///
-/// # Errors
-/// Fails if the command does.
-pub fn run_with(
-    command: Command,
-    later: &LaterOptions,
-    contexts: ContextArgs,
-    state: StateDirArg,
-    build: &str,
-) -> anyhow::Result<()> {
-    if let Effect::Irreversible { question } = command.effect()
+pub fn run(line: CommandLine, build: &str) -> anyhow::Result<()> {
+    if let Effect::Irreversible { question } = line.command.effect()
         && terminal::is_interactive()
     {
         anyhow::ensure!(terminal::confirm(&question)?, "not confirmed, so nothing was changed");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(dispatch(command, later, contexts, state, build))
-}
-
-/// Runs a command that was added after release 0.4.0.
-///
-/// # Errors
-/// Fails if the command does.
-pub fn run_later(cli: LaterCli) -> anyhow::Result<()> {
-    match cli.command {
-        LaterCommand::Logs(_) if cli.contexts.is_given() => {
-            anyhow::bail!("this command reads the logs of a mesh on this machine; on Kubernetes, use `kubectl logs`")
-        }
-        #[cfg(target_os = "linux")]
-        LaterCommand::Logs(args) => crate::local::logs::run(&cli.state_dir.resolve()?, &args),
-        LaterCommand::Members(LaterMembersCommand::RotateKey(args)) => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(async { rotate_key::run(&MeshTarget::resolve(cli.contexts, cli.state_dir)?, &args).await })
-        }
-        LaterCommand::Host(_) if cli.contexts.is_given() => {
-            anyhow::bail!("this command acts on this machine; leave out --context")
-        }
-        #[cfg(target_os = "linux")]
-        LaterCommand::Host(isthmus_args::LaterHostCommand::Prepare { undo }) => crate::host::prepare(undo),
-        _ => Err(needs_linux()),
-    }
+    runtime.block_on(dispatch(line, build))
 }
 
 /// Returns the error of a command that this system cannot run.
@@ -83,39 +48,31 @@ fn needs_linux() -> anyhow::Error {
     )
 }
 
-async fn dispatch(
-    command: Command,
-    later: &LaterOptions,
-    contexts: ContextArgs,
-    state: StateDirArg,
-    build: &str,
-) -> anyhow::Result<()> {
+async fn dispatch(line: CommandLine, build: &str) -> anyhow::Result<()> {
+    let CommandLine { contexts, state_dir: state, command } = line;
     match command {
         Command::Status { output } if contexts.is_given() => {
             status::run(&MeshTarget::kubernetes(contexts), output).await
         }
         Command::Up(_)
+        | Command::Logs(_)
         | Command::Down
         | Command::Status { .. }
         | Command::Host(_)
         | Command::Expose(_)
         | Command::Forward(_)
         | Command::Link(LinkCommand::Network(_)) => cfg_select! {
-            target_os = "linux" => machine::run(command, later, state).await,
+            target_os = "linux" => machine::run(command, state).await,
             _ => Err(needs_linux()),
         },
         Command::Dashboard(args) => dashboard::open::run(&MeshTarget::resolve(contexts, state)?, &args).await,
         Command::Top(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Services, &args).await,
         Command::Edges(args) => traffic::run(&MeshTarget::resolve(contexts, state)?, View::Edges, &args).await,
         Command::Traffic(args) => dashboard::costs::run(&MeshTarget::resolve(contexts, state)?, &args).await,
-        Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command, later).await,
+        Command::Cluster(command) => run_cluster_command(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Service(command) => failover::service(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Failover(command) => {
-            failover::run(&MeshTarget::resolve(contexts, state)?, command, &later.failover).await
-        }
-        Command::Switchover(args) => {
-            switchover::run(&MeshTarget::resolve(contexts, state)?, &args, &later.switchover).await
-        }
+        Command::Failover(command) => failover::run(&MeshTarget::resolve(contexts, state)?, command).await,
+        Command::Switchover(args) => switchover::run(&MeshTarget::resolve(contexts, state)?, &args).await,
         Command::Rollout(command) => rollout::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Trust(command) => trust::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Link(LinkCommand::Test(args)) => link_test::run(&MeshTarget::resolve(contexts, state)?, &args).await,
@@ -125,7 +82,9 @@ async fn dispatch(
         Command::ProxyConfig(args) => proxy_config::run(|| MeshTarget::resolve(contexts, state), &args).await,
         Command::Trace(args) => trace::run(&MeshTarget::resolve(contexts, state)?, args).await,
         Command::Federation(command) => federation::run(&MeshTarget::resolve(contexts, state)?, command).await,
-        Command::Installation(command) => run_installation(&MeshTarget::kubernetes(contexts), command, later).await,
+        Command::Install(args) => install::install(&MeshTarget::kubernetes(contexts), args).await,
+        Command::Upgrade(args) => upgrade(&MeshTarget::kubernetes(contexts), &args).await,
+        Command::Uninstall(args) => uninstall::run(&MeshTarget::kubernetes(contexts), &args).await,
         Command::Diagnostics(command) => diagnostics::run(&MeshTarget::resolve(contexts, state)?, command).await,
         Command::Check(args) => isthmus_check::run(&target_of_check(contexts, state), &args).await,
         Command::CheckPod { service } => isthmus_check::run_in_pod(&service).await,
@@ -161,7 +120,7 @@ fn target_of_check(contexts: ContextArgs, state: StateDirArg) -> MeshTarget {
     of_host.or(of_up).map_or_else(|| MeshTarget::kubernetes(contexts), MeshTarget::Local)
 }
 
-async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand, later: &LaterOptions) -> anyhow::Result<()> {
+async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand) -> anyhow::Result<()> {
     match command {
         ClusterCommand::List(query) => listing::run(target, ListCommand::Clusters(query)).await,
         ClusterCommand::Kill(_) | ClusterCommand::Start(_) | ClusterCommand::Restart(_) | ClusterCommand::Fault(_) => {
@@ -170,10 +129,8 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand, later
                 _ => Err(needs_linux()),
             }
         }
-        ClusterCommand::Drain(drain) => failover::drain(target, drain, &later.failover).await,
-        ClusterCommand::Undrain { cluster, zone, change } => {
-            failover::undrain(target, cluster, zone, &change, &later.failover).await
-        }
+        ClusterCommand::Drain(args) => drain::start(target, &args).await,
+        ClusterCommand::Undrain(args) => drain::end(target, &args).await,
         ClusterCommand::Eject { cluster, force, selector, .. } => {
             federation::eject(target, &cluster, force, &selector).await
         }
@@ -182,13 +139,5 @@ async fn run_cluster_command(target: &MeshTarget, command: ClusterCommand, later
         ClusterCommand::Operators { clusters, selector, .. } => {
             federation::operators(target, &clusters, &selector).await
         }
-    }
-}
-
-async fn run_installation(target: &MeshTarget, command: InstallCommand, later: &LaterOptions) -> anyhow::Result<()> {
-    match command {
-        InstallCommand::Install(install) => install::install(target, install).await,
-        InstallCommand::Upgrade(upgrade) => install::upgrade_with(target, &upgrade, &later.upgrade).await,
-        InstallCommand::Uninstall(uninstall) => uninstall::run(target, &uninstall).await,
     }
 }

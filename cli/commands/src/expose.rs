@@ -8,17 +8,17 @@ mod stored;
 
 use anyhow::Result;
 use isthmus_access::stored_workloads::rejected_files;
-use isthmus_args::{ExposeArgs, ExposeOptions, ForwardArgs, ForwardOptions};
 use isthmus_localmesh::state::StateDir;
 use isthmus_output::stderr;
 
 use self::stored::Side;
+use crate::expose_args::{ExposeArgs, ForwardArgs};
 
 /// Runs `isthmus expose`.
-pub async fn expose(state: &StateDir, args: ExposeArgs, options: &ExposeOptions) -> Result<()> {
+pub async fn expose(state: &StateDir, args: ExposeArgs) -> Result<()> {
     match stored::base_spec(state, &args.workload)? {
         Some(spec) if args.workload.remove => stored::remove(state, Side::Server, &spec).await?,
-        Some(spec) => servers::set(state, spec, &args, options).await?,
+        Some(spec) => servers::set(state, spec, &args).await?,
         None => {}
     }
     let mut workloads = stored::list(state, Side::Server)?;
@@ -37,10 +37,10 @@ pub async fn expose(state: &StateDir, args: ExposeArgs, options: &ExposeOptions)
 }
 
 /// Runs `isthmus forward`.
-pub async fn forward(state: &StateDir, args: ForwardArgs, options: &ForwardOptions) -> Result<()> {
+pub async fn forward(state: &StateDir, args: ForwardArgs) -> Result<()> {
     match stored::base_spec(state, &args.workload)? {
         Some(spec) if args.workload.remove => stored::remove(state, Side::Client, &spec).await?,
-        Some(spec) => forwards::set(state, spec, &args, options).await?,
+        Some(spec) => forwards::set(state, spec, &args).await?,
         None => {}
     }
     listing::forwards(state, &stored::list(state, Side::Client)?, args.workload.output).await

@@ -13,10 +13,12 @@
 //! | [`forecast`], [`findings`] | asks a control plane for its simulation; what that has found, as text |
 //! | [`simulate`] | the forecast for one scenario, or for the loss of each cluster and region |
 //! | [`preview`] | the forecast for operations that are about to start |
+//! | [`drain`] | `cluster drain` and `undrain` |
 //! | [`drill`] | a drain that is monitored, and stopped if requests fail |
 
 mod active;
 mod control_planes;
+pub mod drain;
 mod drill;
 mod findings;
 mod forecast;
@@ -33,34 +35,56 @@ mod system_services;
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::Subcommand;
 use isthmus_access::target::MeshTarget;
 use isthmus_args::{
-    ChangeArgs, ClusterSelector, DrainArgs, FailoverCommand, FailoverOptions, ListCommand, OperationArgs, ScenarioArgs,
-    ServiceCommand, parse_service,
+    ChangeArgs, ListCommand, OperationArgs, QueryArgs, ServiceCommand, internal::complete_service, parse_service,
 };
-use isthmus_mesh::{name::ClusterName, statement::operation::Action};
+use isthmus_mesh::statement::operation::Action;
 
 use crate::inspect::listing;
 
-pub use self::control_planes::{ControlPlanes, TIMEOUT, unreachable_warnings};
+pub use self::{
+    control_planes::{ControlPlanes, TIMEOUT, unreachable_warnings},
+    drill::DrillArgs,
+    simulate::SimulateArgs,
+};
+
+#[derive(Debug, Subcommand)]
+pub enum FailoverCommand {
+    /// Show where each cluster sends the requests for each service, why, and what would change it.
+    Status {
+        /// Show only this service, with every cluster that can serve it.
+        #[arg(add = complete_service())]
+        service: Option<String>,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+    /// List active drains, evacuations, pins and drills, with author, reason and expiry.
+    #[command(alias = "verbs")]
+    Operations(QueryArgs),
+    /// List past failovers and operations, the oldest first.
+    History(QueryArgs),
+    /// Predict what would fail or be unprotected if clusters failed or were drained, and where traffic would go.
+    ///
+    /// Without --down and --drained, it tries the loss of each cluster and each region. Changes nothing.
+    Simulate(SimulateArgs),
+    /// Test the failure of clusters or a region: drain them at once, watch error rates, and print a report.
+    ///
+    /// It does not start if `isthmus failover simulate --drained` predicts a loss.
+    /// Traffic returns when error rates rise, at Ctrl-C, after --for, or with `isthmus cluster undrain`.
+    /// Exits with 1 unless other clusters have served all traffic as well as before. So a drill needs traffic to pass.
+    Drill(DrillArgs),
+}
 
 /// Runs `isthmus failover`.
-pub async fn run(target: &MeshTarget, command: FailoverCommand, options: &FailoverOptions) -> Result<()> {
+pub async fn run(target: &MeshTarget, command: FailoverCommand) -> Result<()> {
     match command {
         FailoverCommand::Status { service, query } => status::run(target, service.as_deref(), &query).await,
         FailoverCommand::Operations(query) => operations::list(target, &query).await,
         FailoverCommand::History(query) => history::run(target, &query).await,
-        FailoverCommand::Simulate { scenario: ScenarioArgs { down, drained }, fail_on_loss, query } => {
-            let down = selectors(&options.down, down);
-            let drained = selectors(&options.drained, drained);
-            let request = simulate::SimulationRequest { down: &down, drained: &drained, fail_on_loss };
-            simulate::run(target, request, &query).await
-        }
-        FailoverCommand::Drill { cluster, duration, close_connections, reason, query } => {
-            let clusters = selectors(&options.clusters, [cluster]);
-            let request = drill::DrillRequest { clusters, duration, close_connections, reason, force: options.force };
-            drill::run(target, request, &query).await
-        }
+        FailoverCommand::Simulate(args) => simulate::run(target, &args).await,
+        FailoverCommand::Drill(args) => drill::run(target, &args).await,
     }
 }
 
@@ -95,49 +119,4 @@ async fn start_one(target: &MeshTarget, action: Action, operation: &OperationArg
 async fn cancel_one(target: &MeshTarget, action: Action, change: &ChangeArgs) -> Result<()> {
     let controls = ControlPlanes::select(target, &change.selector).await?;
     operations::cancel(target, &controls, &[action], change).await
-}
-
-/// The default of `--over`, as for an evacuation.
-const DEFAULT_DRAIN_TIME: Duration = Duration::from_secs(60);
-
-/// Runs `isthmus cluster drain`.
-pub async fn drain(target: &MeshTarget, arguments: DrainArgs, options: &FailoverOptions) -> Result<()> {
-    let DrainArgs { cluster, zone, over, operation } = arguments;
-    if zone.is_some() && over.is_some_and(|over| !over.is_zero()) {
-        anyhow::bail!(
-            "a zone is drained at once, and its open requests finish; remove --over, or drain the whole cluster"
-        );
-    }
-    let controls = ControlPlanes::select(target, &operation.change.selector).await?;
-    let selected = selectors(&options.clusters, [cluster]);
-    let clusters = regions::expand(&controls, &selected, zone.as_deref(), operation.change.output).await?;
-    let actions = drains(clusters, zone.as_deref(), over.unwrap_or(DEFAULT_DRAIN_TIME));
-    operations::start(target, &controls, &actions, &operation).await
-}
-
-/// Runs `isthmus cluster undrain`.
-pub async fn undrain(
-    target: &MeshTarget,
-    cluster: ClusterName,
-    zone: Option<String>,
-    change: &ChangeArgs,
-    options: &FailoverOptions,
-) -> Result<()> {
-    let controls = ControlPlanes::select(target, &change.selector).await?;
-    // The zone does not narrow a region here, because a drained zone may have lost all its workloads.
-    let clusters = regions::expand(&controls, &selectors(&options.clusters, [cluster]), None, change.output).await?;
-    operations::cancel(target, &controls, &drains(clusters, zone.as_deref(), Duration::ZERO), change).await
-}
-
-fn drains(clusters: regions::Clusters, zone: Option<&str>, over: Duration) -> Vec<Action> {
-    let drain = |cluster| match zone {
-        Some(zone) => Action::DrainZone { cluster, zone: zone.to_owned() },
-        None => Action::Drain { cluster, over },
-    };
-    clusters.into_iter().map(drain).collect()
-}
-
-/// Returns what was typed. A program that was written for release 0.4.0 fills only the released fields.
-fn selectors(later: &[ClusterSelector], released: impl IntoIterator<Item = ClusterName>) -> Vec<ClusterSelector> {
-    if later.is_empty() { released.into_iter().map(ClusterSelector::Cluster).collect() } else { later.to_vec() }
 }

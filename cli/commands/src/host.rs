@@ -23,21 +23,22 @@ mod settings;
 mod start;
 
 use anyhow::Result;
-use isthmus_args::HostCommand;
-use isthmus_localmesh::state::StateDir;
+use isthmus_args::StateDirArg;
 
-pub use self::preparation::run as prepare;
+use crate::host_args::HostCommand;
 
 /// Runs a subcommand of `isthmus host`.
-pub async fn run(state: &StateDir, command: HostCommand) -> Result<()> {
+pub async fn run(state: StateDirArg, command: HostCommand) -> Result<()> {
     isthmus_runtime::disk::create_private_files();
     match command {
-        HostCommand::Start(args) => start::run(state, &args).await,
+        HostCommand::Start(args) => start::run(&state.resolve_for_host()?, &args).await,
         HostCommand::Stop => {
+            let state = &state.resolve_for_host()?;
             state.host_plan()?;
             service::Service::detect(state).stop(state).await
         }
-        HostCommand::Leave { force, .. } => leave::run(state, force).await,
-        HostCommand::Serve => serve::run(state).await,
+        HostCommand::Leave { force, .. } => leave::run(&state.resolve_for_host()?, force).await,
+        HostCommand::Serve => serve::run(&state.resolve_for_host()?).await,
+        HostCommand::Prepare { undo } => preparation::run(undo),
     }
 }

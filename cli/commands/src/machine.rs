@@ -2,21 +2,23 @@
 
 use anyhow::{Result, bail};
 use isthmus_access::target::MeshTarget;
-use isthmus_args::{ClusterCommand, Command, LaterOptions, LinkCommand, StateDirArg};
+use isthmus_args::{LinkCommand, StateDirArg};
 
 use crate::{
+    command_line::{Command, cluster::ClusterCommand},
     expose, host,
-    local::{commands, fault, link, up},
+    local::{commands, fault, link, logs, up},
 };
 
-pub async fn run(command: Command, later: &LaterOptions, state: StateDirArg) -> Result<()> {
+pub async fn run(command: Command, state: StateDirArg) -> Result<()> {
     match command {
-        Command::Up(up) => up::run(state, &up, &later.up).await,
+        Command::Up(up) => up::run(state, &up).await,
+        Command::Logs(args) => logs::run(&state.resolve()?, &args),
         Command::Down => commands::down(&state.resolve_for_up()?).await,
         Command::Status { output } => commands::status(&state.resolve()?, output).await,
-        Command::Host(command) => host::run(&state.resolve_for_host()?, command).await,
-        Command::Expose(args) => expose::expose(&state.resolve()?, args, &later.expose).await,
-        Command::Forward(args) => expose::forward(&state.resolve()?, args, &later.forward).await,
+        Command::Host(command) => host::run(state, command).await,
+        Command::Expose(args) => expose::expose(&state.resolve()?, args).await,
+        Command::Forward(args) => expose::forward(&state.resolve()?, args).await,
         Command::Link(LinkCommand::Network(command)) => link::run(&state.resolve()?, command).await,
         _ => bail!("this is not a command for a mesh on this machine"),
     }

@@ -1,10 +1,12 @@
-//! `isthmus federation status`, `backup` and `restore`: what the members of the federation share.
+//! The subcommands of `isthmus federation`, and the code of `status`, `backup` and `restore`, which deal with what the
+//! members share.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use clap::Subcommand;
 use isthmus_access::{json::list_at, target::MeshTarget};
-use isthmus_args::MembersCommand;
+use isthmus_args::{MemberSelector, RotateKeyArgs, TakeOverArgs, internal::ConfirmArgs};
 use isthmus_client::federation;
 use isthmus_output::{
     OutputArgs, stderr, stdout,
@@ -32,6 +34,51 @@ const COLUMNS: [Column; 8] = [
     }),
 ];
 
+/// The subcommands of `isthmus federation`.
+#[derive(Debug, Subcommand)]
+pub enum MembersCommand {
+    /// List the members of the federation, and whether they replicate with each other.
+    Status {
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Write everything that the federation shares to a file, without stopping anything.
+    Backup {
+        /// Write to this file; an existing one is replaced.
+        file: PathBuf,
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Go on without voters or administering clusters that are lost for good.
+    ///
+    /// Run the same command in each surviving cluster within 24 hours. The takeover happens when the last one agrees, and
+    /// needs no backup, no token and no key of a lost cluster.
+    TakeOver(TakeOverArgs),
+    /// Start the federation anew from a backup, after all members have lost their state.
+    ///
+    /// This cluster becomes an administering cluster, and the others join again with a token. While any member has its
+    /// state, `isthmus federation take-over` is simpler.
+    Restore {
+        /// Read this file, which `isthmus federation backup` has written.
+        file: PathBuf,
+        #[command(flatten)]
+        selector: MemberSelector,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
+    /// Replace the federation key of a cluster, without a restart and without failed requests.
+    ///
+    /// The rotation goes on if this command is interrupted; run it again to follow it. All clusters need release 0.5.0, and
+    /// cannot return to an earlier release afterwards. The unused join tokens that the cluster has issued become void.
+    RotateKey(RotateKeyArgs),
+}
+
 /// Runs a subcommand of `isthmus federation`.
 pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
     match command {
@@ -55,6 +102,7 @@ pub async fn run(target: &MeshTarget, command: MembersCommand) -> Result<()> {
                 )
             })
         }
+        MembersCommand::RotateKey(args) => crate::rotate_key::run(target, &args).await,
         MembersCommand::TakeOver(args) => crate::takeover::run(target, args).await,
         MembersCommand::Restore { file, selector, output, .. } => {
             let backup = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;

@@ -11,7 +11,7 @@ use isthmus_access::{
 };
 use isthmus_args::RotateKeyArgs;
 use isthmus_client::admin;
-use isthmus_output::{stderr, stdout, table::field, terminal};
+use isthmus_output::{stderr, stdout, table::field};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -42,11 +42,6 @@ pub async fn run(target: &MeshTarget, args: &RotateKeyArgs) -> Result<()> {
         !["0.3.", "0.4."].iter().any(|earlier| release.starts_with(earlier)),
         "{cluster} runs release {release}, which cannot rotate its federation key; upgrade all clusters first"
     );
-    if !args.confirm.yes && terminal::is_interactive() {
-        let question =
-            format!("Replace the federation key of {cluster}? Afterwards no cluster can run a release before 0.5.0.");
-        ensure!(terminal::confirm(&question)?, "not confirmed, so nothing was changed");
-    }
     let started = author::send(&control, Method::POST, PATH, &json!({ "ignore": args.ignore }), START_TIMEOUT).await;
     let started = started.with_context(|| format!("cannot rotate the federation key of {cluster}"))?;
     let progress = follow(target, args, control.admin_address, started).await?;

@@ -1,13 +1,14 @@
 //! `isthmus switchover`: moves a single-active service to another cluster. The clusters have all state, so the command
 //! continues wherever an earlier command has stopped.
 
+pub mod args;
 mod claim;
 mod clusters;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use isthmus_access::target::MeshTarget;
 use isthmus_api::SwitchoverRow;
-use isthmus_args::{ControlSelector, SwitchoverArgs, SwitchoverOptions, parse_service};
+use isthmus_args::{ControlSelector, parse_service};
 use isthmus_mesh::{
     failover_policy::SwitchMode,
     name::ClusterName,
@@ -16,7 +17,7 @@ use isthmus_mesh::{
 };
 use isthmus_output::{stderr, stdout, terminal};
 
-use self::{claim::as_owner, clusters::Clusters};
+use self::{args::SwitchoverArgs, claim::as_owner, clusters::Clusters};
 use crate::failover::ControlPlanes;
 
 struct Switchover<'a> {
@@ -25,7 +26,7 @@ struct Switchover<'a> {
 }
 
 /// Runs `isthmus switchover`.
-pub async fn run(target: &MeshTarget, args: &SwitchoverArgs, options: &SwitchoverOptions) -> Result<()> {
+pub async fn run(target: &MeshTarget, args: &SwitchoverArgs) -> Result<()> {
     let service = parse_service(&args.service)?;
     let controls = ControlPlanes::select(target, &ControlSelector::default()).await?;
     let clusters = Clusters { args, service, controls, owner: fastrand::u64(..) };
@@ -34,7 +35,7 @@ pub async fn run(target: &MeshTarget, args: &SwitchoverArgs, options: &Switchove
     let row = match &args.to {
         Some(to) => switchover.switch(&latest.record, to).await?,
         None if args.abort => switchover.abort(&latest.record).await?,
-        None if options.end => return switchover.end(&latest).await,
+        None if args.end => return switchover.end(&latest).await,
         None => latest,
     };
     if args.output.is_table() {

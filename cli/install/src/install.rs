@@ -1,10 +1,10 @@
-//! `isthmus install` and `isthmus upgrade`: install the mesh on Kubernetes without Helm.
+//! `isthmus install`: installs the mesh on Kubernetes without Helm. An upgrade applies its objects in the same way.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use isthmus_access::target::MeshTarget;
-use isthmus_args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs, UpgradeArgs, UpgradeOptions};
+use isthmus_args::{InstallArgs, JoinInstallArgs, MemberSelector, RolloutArgs};
 use isthmus_chart::{
     ValuesFile,
     settings::{Setting, merge},
@@ -13,19 +13,21 @@ use isthmus_kubernetes::{
     coredns::{self, CorednsConfig},
     kubectl::reference::{ObjectKind, Reference},
 };
-use isthmus_mesh::{failover::precedence::predates_guarantees, name::SYSTEM_NAMESPACE};
+use isthmus_mesh::name::SYSTEM_NAMESPACE;
 use isthmus_output::stdout;
 use serde_json::Value;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::upgrade::{upgrade, upgrade_with};
 use crate::{
     ambient_removal,
     cloud::{Cloud, EXPOSURE},
     cluster::{self, KubernetesCluster},
-    coexistence, denials, dns_zone, gated_pods, istio_namespace, istio_objects,
+    coexistence, dns_zone, gated_pods, istio_namespace,
     manifests::Manifest,
     member, obstacles,
     progress::Progress,
-    promise_changes,
     release::{self, Installation, Release},
     render, requested,
     rollout::node_agent,
@@ -63,95 +65,13 @@ pub async fn install(target: &MeshTarget, install: InstallArgs) -> Result<()> {
     Ok(())
 }
 
-/// Runs `isthmus upgrade`: upgrades an installation to the release of this binary.
-pub async fn upgrade(target: &MeshTarget, upgrade: &UpgradeArgs) -> Result<()> {
-    upgrade_with(target, upgrade, &UpgradeOptions::default()).await
-}
-
-/// Does what [`upgrade`] does, with the options that were added after release 0.4.0.
-pub async fn upgrade_with(target: &MeshTarget, upgrade: &UpgradeArgs, options: &UpgradeOptions) -> Result<()> {
-    let rollout = &upgrade.rollout;
-    let file = read_values(rollout)?;
-    let cluster = KubernetesCluster::connect(target).await?;
-    let old = match cluster.installed().await? {
-        Installation::Managed(release) => release,
-        Installation::NotInstalled => {
-            bail!("the mesh is not installed in this cluster; run `isthmus install --cluster NAME`")
-        }
-        Installation::Helm => bail!("the mesh was installed with Helm; use `helm upgrade isthmus`"),
-        Installation::Unmanaged => {
-            bail!(
-                "the mesh was installed by other means (`kubectl apply -k`, a GitOps controller); upgrade it the same \
-                 way"
-            )
-        }
-    };
-    let new = requested::upgrade(&old, upgrade, &file)?;
-    Progress::new(rollout.output, rollout.dry_run).step(
-        "upgrading",
-        format_args!("{} from {} to {}, image {}", new.cluster, old.version, new.version, new.image),
-    );
-    print_root_changes(&cluster, &new, rollout).await;
-    if predates_guarantees(&old.version.to_string()) {
-        print_promise_changes(target, &cluster, rollout).await;
-    }
-    // A change of values must stay possible while a guard is broken, and that guard denies already.
-    if old.version != new.version {
-        check_denials(&cluster, &new, rollout, options).await?;
-    }
-    roll_out(&cluster, &new, rollout).await
-}
-
-fn read_values(rollout: &RolloutArgs) -> Result<ValuesFile> {
+pub(crate) fn read_values(rollout: &RolloutArgs) -> Result<ValuesFile> {
     let file = ValuesFile::read(&rollout.values)?;
     if file.get("crds.keep") == Some(&Value::Bool(true)) {
         let note = "crds.keep is only for Helm; `isthmus uninstall` keeps the CRDs with --keep-crds";
         Progress::new(rollout.output, rollout.dry_run).step("note", note);
     }
     Ok(file)
-}
-
-/// Names the objects that reach other proxies than in earlier releases.
-async fn print_root_changes(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) {
-    let progress = Progress::new(rollout.output, rollout.dry_run);
-    let root_namespace = istio_objects::root_namespace_of_settings(&release.settings);
-    match istio_objects::root_changes(&cluster.objects, root_namespace).await {
-        Ok(changes) => {
-            changes.iter().for_each(|change| progress.step("note", format_args!("{change}; {}", change.remedy())))
-        }
-        // An upgrade needs no permission to read Istio's objects.
-        Err(error) => progress.step("note", format_args!("the objects of the root namespaces are not listed: {error}")),
-    }
-}
-
-/// Fails if this release would deny running traffic in the place of a guard, or if that cannot be found out.
-async fn check_denials(
-    cluster: &KubernetesCluster,
-    release: &Release,
-    rollout: &RolloutArgs,
-    options: &UpgradeOptions,
-) -> Result<()> {
-    let found = denials::in_cluster(cluster, release).await;
-    let found = found.unwrap_or_else(|error| vec![format!("the guards cannot be checked: {error:#}")]);
-    let progress = Progress::new(rollout.output, rollout.dry_run);
-    found.iter().for_each(|denial| progress.step("warning", denial));
-    anyhow::ensure!(
-        found.is_empty() || options.force,
-        "nothing was changed, because release {} may deny running traffic; correct or delete the guards that the \
-         warnings name, or accept their denials with --force",
-        release.version
-    );
-    Ok(())
-}
-
-/// Names the services whose constraints or `singleActive` change.
-async fn print_promise_changes(target: &MeshTarget, cluster: &KubernetesCluster, rollout: &RolloutArgs) {
-    let progress = Progress::new(rollout.output, rollout.dry_run);
-    match promise_changes::find(target, &cluster.objects).await {
-        Ok(changes) => changes.iter().for_each(|change| progress.step("note", format_args!("{change}"))),
-        // An upgrade must also be able to repair a control plane that does not run.
-        Err(error) => progress.step("note", format_args!("the failover policies are not checked: {error}")),
-    }
 }
 
 /// Installs the mesh before a Kubernetes cluster joins, unless it is installed already. `names` are cluster and mesh of
@@ -256,7 +176,7 @@ async fn removes_node_agent(cluster: &KubernetesCluster, objects: &[Manifest]) -
 
 /// Applies all objects of a release, deletes those that only the previous one had, and waits until all workloads are
 /// ready.
-async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) -> Result<()> {
+pub(crate) async fn roll_out(cluster: &KubernetesCluster, release: &Release, rollout: &RolloutArgs) -> Result<()> {
     let mut progress = Progress::new(rollout.output, rollout.dry_run);
     let objects = render::manifests(release, cluster.owns_namespace().await?)?;
     istio_namespace::check_names_are_free(&cluster.objects, &objects).await?;

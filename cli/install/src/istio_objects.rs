@@ -1,12 +1,10 @@
 //! Finds what `isthmus upgrade` and `isthmus check` say about a cluster's objects without asking control: the objects
-//! whose reach differs from that in earlier releases, the refused filters that deny requests, and the objects of kinds
-//! that the mesh does not support.
+//! whose reach differs from that in earlier releases, and the objects of kinds that the mesh does not support.
 
 use anyhow::Result;
-use isthmus_access::json::{full_name, text_at};
+use isthmus_access::json::text_at;
 use isthmus_chart::settings::Setting;
 use isthmus_config::{
-    analysis::{InputFile, Message, analyze},
     compile::root_changes::{self, RootChange},
     resource::{parse_documents, read_documents},
 };
@@ -14,13 +12,17 @@ use isthmus_kubernetes::kubectl::{dynamic::DynamicClient, reference::ObjectKind}
 use isthmus_mesh::telemetry::MeshConfig;
 use serde_json::Value;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::authorizers::refused_authorizers;
+
 /// An API group, a kind, and versions of which every CRD of that kind serves at least one.
 type VersionedKind = (&'static str, &'static str, &'static [&'static str]);
 
 const NETWORKING: &str = "networking.istio.io";
 const GATEWAY_API: &str = "gateway.networking.k8s.io";
-const ENVOY_FILTER: VersionedKind = (NETWORKING, "EnvoyFilter", &["v1alpha3"]);
-const TRAFFIC_EXTENSION: VersionedKind = ("extensions.istio.io", "TrafficExtension", &["v1alpha1"]);
+pub(crate) const ENVOY_FILTER: VersionedKind = (NETWORKING, "EnvoyFilter", &["v1alpha3"]);
+pub(crate) const TRAFFIC_EXTENSION: VersionedKind = ("extensions.istio.io", "TrafficExtension", &["v1alpha1"]);
 const SERVICE_ENTRY: VersionedKind = (NETWORKING, "ServiceEntry", &["v1", "v1alpha3"]);
 /// The kinds that have a mesh-wide form. Security policies are missing, because their root namespaces have not changed.
 const MESH_WIDE_KINDS: [VersionedKind; 9] = [
@@ -68,23 +70,6 @@ pub async fn root_changes(client: &DynamicClient, root_namespace: Option<String>
     // An invalid object has no effect in any namespace.
     let objects = documents.iter().flat_map(|document| parse_documents("", &document.to_string())).flatten();
     Ok(root_changes::find(&objects.collect::<Vec<_>>(), &config))
-}
-
-/// Describes the refused EnvoyFilters and TrafficExtensions of all namespaces in whose place requests are denied.
-///
-/// # Errors
-/// If a kind cannot be listed.
-pub async fn refused_authorizers(client: &DynamicClient) -> Result<Vec<String>> {
-    let mut described = denials(list(client, ENVOY_FILTER, None).await?)?;
-    described.extend(denials(list(client, TRAFFIC_EXTENSION, None).await?)?);
-    Ok(described)
-}
-
-fn denials(filters: Vec<Value>) -> Result<Vec<String>> {
-    let as_file = |filter: Value| InputFile { name: full_name(&filter), text: Ok(filter.to_string()), is_found: false };
-    let files: Vec<_> = filters.into_iter().map(as_file).collect();
-    let messages = analyze(&files, "default")?.messages;
-    Ok(messages.iter().filter(|message| message.is_denial()).map(Message::text).collect())
 }
 
 /// Returns each object of an unsupported kind as `Kind namespace/name`, with what happens without it.
@@ -135,44 +120,5 @@ mod tests {
         let control = "mesh: \"${ISTHMUS_MESH}\"\nmesh_config: {\"rootNamespace\":\"top\"}\n";
         assert_eq!(root_namespace_of_config_map(&json!({"data": {"control.yaml": control}})).as_deref(), Some("top"));
         assert_eq!(root_namespace_of_config_map(&json!({"data": {"control.yaml": "mesh: a"}})), None);
-    }
-
-    #[test]
-    fn a_refused_script_that_strips_a_header_is_listed() {
-        let extension = json!({
-            "apiVersion": "extensions.istio.io/v1alpha1", "kind": "TrafficExtension",
-            "metadata": { "name": "strip", "namespace": "shop" },
-            "spec": { "lua": { "inlineCode": "function envoy_on_request(r) r:headers():remove('x-user')" } },
-        });
-        assert_eq!(denials(vec![extension]).unwrap().len(), 1);
-    }
-
-    #[test]
-    fn an_authorizer_that_cannot_be_parsed_is_listed() {
-        for (filter, listed) in [("envoy.ext_authz", 1), ("envoy.gzip", 0)] {
-            let object = json!({
-                "apiVersion": "networking.istio.io/v1alpha3", "kind": "EnvoyFilter",
-                "metadata": { "name": "old", "namespace": "shop" },
-                "spec": { "filters": [{ "filterName": filter }] },
-            });
-            assert_eq!(denials(vec![object]).unwrap().len(), listed, "{filter}");
-        }
-    }
-
-    #[test]
-    fn a_refused_authorizer_is_listed_outside_the_root_namespaces_too() {
-        let refused = |name: &str, filter: &str| {
-            let patch = json!({ "operation": "INSERT_FIRST", "value": { "name": filter } });
-            let annotations = json!({ "galley.istio.io/analyze-suppress": "*" });
-            json!({
-                "apiVersion": "networking.istio.io/v1alpha3", "kind": "EnvoyFilter",
-                "metadata": { "name": name, "namespace": "shop", "annotations": annotations },
-                "spec": { "configPatches": [{ "applyTo": "HTTP_FILTER", "patch": patch }] },
-            })
-        };
-        let filters = vec![refused("login", "envoy.filters.http.ext_authz"), refused("stats", "istio.stats")];
-        let listed = denials(filters).unwrap();
-        assert_eq!(listed.len(), 1, "{listed:?}");
-        assert!(listed[0].starts_with("EnvoyFilter shop/login: ") && listed[0].ends_with("get 403"), "{listed:?}");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | content |
 //! | --- | --- |
-//! | [`install`], [`uninstall`] | `isthmus install` and `isthmus upgrade`; `isthmus uninstall` |
+//! | [`install`], `upgrade`, [`uninstall`] | the commands of these names |
 //! | [`manifests`] | the objects of the Helm chart, in the order in which they are applied |
 //! | [`release`] | the installed release, and what may replace it |
 //! | `requested` | pure: the release that options and files of values ask for |
@@ -24,17 +24,21 @@
 //! | [`ownership`] | pure: whether the mesh created an object |
 //! | [`rollout`] | pure: why a workload is not ready |
 //! | [`progress`] | prints each step |
+//! | `compat` | released forms that Isthmus no longer uses |
 
 pub mod ambient_removal;
 pub mod cloud;
 pub mod cluster;
 mod coexistence;
+mod compat;
 mod crds;
 pub mod denials;
 pub mod dns_zone;
 mod gated_pods;
 mod image;
 pub mod install;
+#[doc(hidden)]
+pub mod internal;
 pub mod istio_namespace;
 pub mod istio_objects;
 pub mod manifests;
@@ -48,3 +52,9 @@ pub mod render;
 mod requested;
 pub mod rollout;
 pub mod uninstall;
+mod upgrade;
+
+#[cfg(test)]
+mod tests {
+    mod compat;
+}

@@ -2,7 +2,7 @@
 //! override the files.
 
 use anyhow::{Context, Result};
-use isthmus_args::{InstallArgs, UpgradeArgs};
+use isthmus_args::{InstallArgs, RolloutArgs};
 use isthmus_chart::{ValuesFile, settings, values};
 
 use crate::{
@@ -22,7 +22,7 @@ pub fn installation(args: &InstallArgs, file: &ValuesFile) -> Result<Release> {
 }
 
 /// Returns the release of `isthmus upgrade`. A file that names another cluster or mesh is refused.
-pub fn upgrade(installed: &Release, args: &UpgradeArgs, file: &ValuesFile) -> Result<Release> {
+pub fn upgrade(installed: &Release, rollout: &RolloutArgs, unset: &[String], file: &ValuesFile) -> Result<Release> {
     let mut release = Release {
         cluster: file.text("cluster.name").unwrap_or(&installed.cluster).into(),
         mesh: file.text("mesh.domain").unwrap_or(&installed.mesh).into(),
@@ -31,11 +31,11 @@ pub fn upgrade(installed: &Release, args: &UpgradeArgs, file: &ValuesFile) -> Re
     };
     let is_same = release.check_replaces(&Installation::Managed(installed.clone()));
     is_same.with_context(|| format!("the values are for cluster {} of mesh {}", release.cluster, release.mesh))?;
-    for key in &args.unset {
+    for key in unset {
         release.settings = settings::remove(&release.settings, key)?;
     }
-    let image = args.rollout.image.clone().or_else(|| image_of(file, Image::parse(&installed.image).name()));
-    release.upgraded(VERSION, image, &args.rollout.set)
+    let image = rollout.image.clone().or_else(|| image_of(file, Image::parse(&installed.image).name()));
+    release.upgraded(VERSION, image, &rollout.set)
 }
 
 /// Returns the image of a file, unless the file only repeats the present repository. That must not undo a pinned tag.
@@ -49,22 +49,29 @@ fn image_of(file: &ValuesFile, present_repository: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{Command, FromArgMatches, Subcommand};
-    use isthmus_args::InstallCommand;
+    use clap::Parser;
 
     use super::*;
+    use crate::upgrade::UpgradeArgs;
+
+    #[derive(Parser)]
+    #[command(no_binary_name = true)]
+    enum Command {
+        Install(InstallArgs),
+        Upgrade(UpgradeArgs),
+    }
 
     fn requested(line: &str, values: &str) -> Result<Release> {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(&file, values)?;
         let words = line.split(' ').chain(["-f", file.path().to_str().unwrap()]);
-        let command = InstallCommand::augment_subcommands(Command::new("isthmus").no_binary_name(true));
         let settings = ["log=debug".parse()?, "gateway.replicas=3".parse()?];
         let installed = Release::new("east", "mesh.local", Some("reg/a:pinned".into()), &settings);
-        match InstallCommand::from_arg_matches(&command.try_get_matches_from(words)?)? {
-            InstallCommand::Install(args) => installation(&args, &ValuesFile::read(&args.rollout.values)?),
-            InstallCommand::Upgrade(args) => upgrade(&installed, &args, &ValuesFile::read(&args.rollout.values)?),
-            InstallCommand::Uninstall(_) => panic!("it takes no values"),
+        match Command::try_parse_from(words)? {
+            Command::Install(args) => installation(&args, &ValuesFile::read(&args.rollout.values)?),
+            Command::Upgrade(args) => {
+                upgrade(&installed, &args.rollout, &args.unset, &ValuesFile::read(&args.rollout.values)?)
+            }
         }
     }
 

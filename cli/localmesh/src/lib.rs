@@ -63,10 +63,6 @@ pub mod status;
 pub mod stop;
 #[cfg(target_os = "linux")]
 pub mod supervisor;
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    mod compat;
-}
 #[cfg(target_os = "linux")]
 pub mod upkeep;
 pub mod wan;
@@ -76,3 +72,8 @@ pub mod workloads;
 // Release 0.2.0 had this module here.
 #[cfg(target_os = "linux")]
 pub use isthmus_runtime::parent_death;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    mod compat;
+}

@@ -4,12 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Result, bail};
 use isthmus_access::target::{KubernetesTarget, MeshTarget};
-use isthmus_args::{ContextArgs, MigrateBackArgs, MigrateFinishArgs, MigrateMoveArgs, RolloutArgs, UpgradeArgs};
+use isthmus_args::{ContextArgs, MigrateBackArgs, MigrateFinishArgs, MigrateMoveArgs, RolloutArgs};
 use isthmus_check::clock;
 use isthmus_config::analysis::Level;
 use isthmus_inject::names::ISTIO_DATAPLANE_MODE;
 use isthmus_install::{
-    install,
+    internal::{UpgradeArgs, upgrade},
     release::{self, Installation, VERSION},
 };
 use isthmus_kubernetes::kubectl::reference::{ObjectKind, Reference};
@@ -187,5 +187,5 @@ async fn end_coexistence(api: &ApiServer, target: KubernetesTarget, is_on: bool,
         dry_run: false,
         output: OutputArgs { output: OutputFormat::Table },
     };
-    install::upgrade(&MeshTarget::Kubernetes(target), &UpgradeArgs { rollout, unset: vec![] }).await
+    upgrade(&MeshTarget::Kubernetes(target), &UpgradeArgs::new(rollout)).await
 }

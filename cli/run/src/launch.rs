@@ -13,12 +13,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use isthmus_args::{RunArgs, RunOptions};
 use isthmus_localmesh::{
     collector,
     lease::LeaseRequest,
     plan::workload_spec::{AddedWorkload, MAX_NAME_LENGTH, WorkloadSpec},
     state::StateDir,
+    stop::StopSettings,
 };
 use isthmus_mesh::name::ServiceName;
 use isthmus_output::stderr;
@@ -27,6 +27,7 @@ use isthmus_runtime::users::current_user_id;
 use crate::{
     account::Account,
     apparmor,
+    args::RunArgs,
     environment::{self, Variable},
     handshake::{Mode, Reply, Request, Task},
     namespace::search_list,
@@ -41,18 +42,10 @@ const NOT_EXECUTABLE: i32 = 126;
 ///
 /// # Errors
 /// It returns only with an error: if no mesh runs, or if the mesh refuses the workload.
-pub fn launch(state: &StateDir, args: &RunArgs) -> Result<()> {
-    launch_with(state, args, &RunOptions::default())
-}
-
-/// Runs `isthmus run` with its later options.
-///
-/// # Errors
-/// As [`launch`].
-pub fn launch_with(state: &StateDir, args: &RunArgs, options: &RunOptions) -> Result<()> {
+pub fn exec(state: &StateDir, args: &RunArgs) -> Result<()> {
     let (program, arguments) = args.command.split_first().context("no program is given")?;
     ensure!(state.is_running(), state.not_running());
-    let account = options.user.as_deref().map(Account::find).transpose()?;
+    let account = args.user.as_deref().map(Account::find).transpose()?;
     let user = account.as_ref().map(|account| account.user).filter(|user| *user != current_user_id());
     let mut request = Request {
         state_dir: state.path().into(),
@@ -61,7 +54,7 @@ pub fn launch_with(state: &StateDir, args: &RunArgs, options: &RunOptions) -> Re
         forwards: args.forward.clone(),
         pid: rustix::process::getpid().as_raw_pid(),
         mode: if args.no_namespaces { Mode::ProxyOnly } else { Mode::Namespaces },
-        stop: options.stop(),
+        stop: StopSettings::new(args.stop_signal, args.stop_grace_period),
     };
     let (mut reply, mut relay) = start_relay(&request)?;
     // A process cannot leave a user namespace, so the second attempt needs a new relay.

@@ -5,6 +5,7 @@
 //!
 //! | module | content |
 //! | --- | --- |
+//! | `args` | the options of the command, which are all that the crate has on other systems than Linux |
 //! | `launch` | the command, until it becomes the program |
 //! | `relay` | the relay, from its start to its end |
 //! | `handshake` | what the two tell each other |
@@ -18,23 +19,51 @@
 //! | `environment` | the program's variables |
 //! | `processes` | ends what the program has started |
 //! | `watchdog` | ends the program if the relay is killed |
+//! | `compat` | released forms that Isthmus no longer uses |
 
+#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "some items serve only the modules for Linux"))]
+
+#[cfg(target_os = "linux")]
 mod account;
+#[cfg(target_os = "linux")]
 mod apparmor;
+mod args;
+mod compat;
+#[cfg(target_os = "linux")]
 mod environment;
+#[cfg(target_os = "linux")]
 mod handshake;
+#[cfg(target_os = "linux")]
 mod inbound;
+#[doc(hidden)]
+pub mod internal;
+#[cfg(target_os = "linux")]
 mod launch;
+#[cfg(target_os = "linux")]
 mod moved_ports;
+#[cfg(target_os = "linux")]
 mod namespace;
+#[cfg(target_os = "linux")]
 mod outbound;
+#[cfg(target_os = "linux")]
 mod processes;
+#[cfg(target_os = "linux")]
 mod relay;
+#[cfg(target_os = "linux")]
 mod sys;
+#[cfg(target_os = "linux")]
 mod translation;
+#[cfg(target_os = "linux")]
 mod watchdog;
 
-pub use self::{
-    launch::{launch, launch_with},
-    relay::relay,
-};
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use self::compat::launch::{launch, launch_with};
+#[cfg(target_os = "linux")]
+pub use self::relay::relay;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    mod compat;
+}

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use anyhow::{Context, Result, ensure};
-use isthmus_args::{ExposeArgs, ExposeOptions, ServerAddress};
+use isthmus_args::ServerAddress;
 use isthmus_localmesh::{plan::workload_spec::WorkloadSpec, state::StateDir};
 use isthmus_mesh::family;
 use isthmus_output::stderr;
@@ -13,28 +13,28 @@ use serde_json::json;
 use tokio::net::lookup_host;
 
 use super::stored::{self, Side};
+use crate::expose_args::ExposeArgs;
 
 const MAX_SERVERS: usize = 16;
 
 /// Makes the servers the only ones of their name.
-pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs, options: &ExposeOptions) -> Result<()> {
+pub async fn set(state: &StateDir, mut spec: WorkloadSpec, args: &ExposeArgs) -> Result<()> {
     let target = args.port.first().context("name the port of the server with --port")?.target;
     spec.ports.clone_from(&args.port);
     spec.export = args.export;
     spec.sidecar.insert("probe_path".into(), json!(args.health_path));
-    if let Some(interval) = options.health_interval {
+    if let Some(interval) = args.health_interval {
         spec.sidecar.insert("probe_interval".into(), json!(format!("{}ms", interval.as_millis())));
     }
     let present = stored::find(state, Side::Server, &spec)?;
     let earlier: Vec<_> = present.iter().filter_map(|workload| address_of(&workload.spec)).collect();
-    let servers = match options.servers.as_slice() {
-        [] if args.address == family::LOCALHOST => {
+    let servers = match args.servers.0.as_slice() {
+        [] => {
             let loopback = loopback_of(target, &earlier).await;
             let same = present.iter().find(|workload| address_of(&workload.spec) == Some(loopback.into()));
             choose_source(&mut spec, SocketAddr::new(loopback, target), same.map(|workload| &workload.spec)).await;
             vec![loopback.into()]
         }
-        [] => vec![args.address.into()],
         servers => servers.to_vec(),
     };
     ensure!(servers.len() <= MAX_SERVERS, "give --address at most {MAX_SERVERS} times");

@@ -19,10 +19,14 @@ mod text;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use futures_util::future::join_all;
 use isthmus_access::target::MeshTarget;
 use isthmus_api::{OperationRow, StartRequest, internal::WholeFailoverRow};
-use isthmus_args::{ClusterSelector, QueryArgs};
+use isthmus_args::{
+    ClusterSelector, QueryArgs,
+    internal::{complete_cluster_or_region, parse_duration},
+};
 use isthmus_dashboard::api::overview::Problem;
 use isthmus_mesh::statement::operation::Action;
 use isthmus_output::{stdout, time_format::format_time_from_now};
@@ -43,26 +47,33 @@ const FAST_POLL: Duration = Duration::from_millis(200);
 /// The interval after that.
 const SLOW_POLL: Duration = Duration::from_secs(1);
 
-/// The options of the command.
-#[derive(Clone, Debug)]
-pub struct DrillRequest {
-    /// The clusters to drain.
+#[derive(Debug, Args)]
+pub struct DrillArgs {
+    /// The clusters; region:NAME stands for all clusters of a region.
+    #[arg(required = true, value_name = "CLUSTER", num_args = 1.., value_delimiter = ',', add = complete_cluster_or_region())]
     pub clusters: Vec<ClusterSelector>,
-    /// The duration of the drill.
+    /// Let the drill expire after this time, such as 30s, 5m or 1h, even if this command was killed.
+    #[arg(long = "for", value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub duration: Duration,
-    /// True if open connections are closed.
+    /// Close open connections and streams gradually once the traffic has moved, so that their clients reconnect.
+    #[arg(long)]
     pub close_connections: bool,
-    /// The reason, for the history.
+    /// Record this reason in the history.
+    #[arg(long, default_value = "", hide_default_value = true)]
     pub reason: String,
-    /// True if it starts even into a known loss.
+    #[command(flatten)]
+    pub query: QueryArgs,
+    /// Start even if the forecast says that requests would fail or a service would be unprotected.
+    #[arg(long)]
     pub force: bool,
 }
 
 /// # Errors
 /// If the drill cannot be started, or [has not passed](report::Report::failure).
-pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) -> Result<()> {
+pub async fn run(target: &MeshTarget, args: &DrillArgs) -> Result<()> {
+    let query = &args.query;
     let controls = ControlPlanes::select(target, &query.selector).await?;
-    let clusters = Topology::query(&controls).await?.expand(&request.clusters, None, query.output)?;
+    let clusters = Topology::query(&controls).await?.expand(&args.clusters, None, query.output)?;
     let actions: Vec<_> = clusters.iter().cloned().map(|cluster| Action::Drill { cluster }).collect();
     // `--at` selects where the drill is started. All clusters are observed.
     let observed = ControlPlanes::all(target, &query.selector).await?;
@@ -72,15 +83,15 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     if prints_progress && !findings.is_empty() {
         stdout::write_line(findings.trim_start());
     }
-    if !request.force {
+    if !args.force {
         refuse_known_loss(&clusters, &forecast, query)?;
     }
     let start = |action| StartRequest {
         action,
-        duration: Some(request.duration),
+        duration: Some(args.duration),
         author: crate::author::current_user(),
-        reason: request.reason.clone(),
-        close_connections: request.close_connections,
+        reason: args.reason.clone(),
+        close_connections: args.close_connections,
     };
     let batch = Batch::prepare(target, &controls, actions.into_iter().map(start).collect()).await;
     let mut monitor = DrillMonitor::new(&clusters, &query_failover(&observed).await?.by_cluster);
@@ -90,14 +101,14 @@ pub async fn run(target: &MeshTarget, request: DrillRequest, query: &QueryArgs) 
     let started = batch.start().await?;
     let control = &started.first().context("no drill was started")?.control;
     if prints_progress {
-        stdout::write_text(&text::started(&started, &format_time_from_now(request.duration)));
+        stdout::write_text(&text::started(&started, &format_time_from_now(args.duration)));
     }
     let drill = Drill {
         observed: &observed,
         operations: &started,
         requested_at,
         started_at: Instant::now(),
-        duration: request.duration,
+        duration: args.duration,
         prints_progress,
     };
     let end = drill.run(&mut monitor, &mut shutdown).await;

@@ -16,9 +16,10 @@ mod tests;
 mod text;
 
 use anyhow::{Result, bail};
+use clap::Args;
 use isthmus_access::target::MeshTarget;
 use isthmus_api::Scenario;
-use isthmus_args::{ClusterSelector, QueryArgs};
+use isthmus_args::{ClusterSelector, QueryArgs, internal::complete_cluster_or_region};
 use isthmus_output::{OutputArgs, stdout};
 
 use self::outcome::Outcome;
@@ -28,33 +29,37 @@ use super::{
     regions::{Clusters, Topology, join},
 };
 
-/// The options of the command.
-#[derive(Clone, Copy, Debug)]
-pub struct SimulationRequest<'a> {
-    /// Clusters that fail, with their clients.
-    pub down: &'a [ClusterSelector],
-    /// Clusters that are drained.
-    pub drained: &'a [ClusterSelector],
-    /// True if the command fails unless the mesh is known to be ready.
+#[derive(Debug, Args)]
+pub struct SimulateArgs {
+    /// Assume that these clusters have failed, with their clients; separate them with commas, or write region:NAME.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster_or_region())]
+    pub down: Vec<ClusterSelector>,
+    /// Assume that these clusters or regions are drained; their clients keep running and call other clusters.
+    #[arg(long, value_name = "CLUSTERS", value_delimiter = ',', add = complete_cluster_or_region())]
+    pub drained: Vec<ClusterSelector>,
+    /// Exit with 1 if requests would fail, a service would be overloaded or unprotected, or something was not checked.
+    #[arg(long)]
     pub fail_on_loss: bool,
+    #[command(flatten)]
+    pub query: QueryArgs,
 }
 
-pub async fn run(target: &MeshTarget, request: SimulationRequest<'_>, query: &QueryArgs) -> Result<()> {
-    let controls = ControlPlanes::select(target, &query.selector).await?;
-    let failure = if request.down.is_empty() && request.drained.is_empty() {
-        print_all_scenarios(&controls, query.output).await?
+pub async fn run(target: &MeshTarget, args: &SimulateArgs) -> Result<()> {
+    let controls = ControlPlanes::select(target, &args.query.selector).await?;
+    let failure = if args.down.is_empty() && args.drained.is_empty() {
+        print_all_scenarios(&controls, args.query.output).await?
     } else {
-        print_scenario(&controls, request, query.output).await?
+        print_scenario(&controls, args).await?
     };
     match failure {
-        Some(failure) if request.fail_on_loss => bail!(failure),
+        Some(failure) if args.fail_on_loss => bail!(failure),
         _ => Ok(()),
     }
 }
 
-fn expand(topology: &Topology, request: SimulationRequest<'_>, output: OutputArgs) -> Result<Scenario> {
-    let down = topology.expand(request.down, None, output)?;
-    let drained = topology.expand(request.drained, None, output)?;
+fn expand(topology: &Topology, args: &SimulateArgs) -> Result<Scenario> {
+    let down = topology.expand(&args.down, None, args.query.output)?;
+    let drained = topology.expand(&args.drained, None, args.query.output)?;
     if let Some(both) = down.intersection(&drained).next() {
         bail!("{both} cannot be both down and drained: a cluster that is down has no clients, a drained one has");
     }
@@ -65,13 +70,10 @@ fn expand(topology: &Topology, request: SimulationRequest<'_>, output: OutputArg
 }
 
 /// Returns why the mesh is not ready for the scenario.
-async fn print_scenario(
-    controls: &ControlPlanes,
-    request: SimulationRequest<'_>,
-    output: OutputArgs,
-) -> Result<Option<String>> {
+async fn print_scenario(controls: &ControlPlanes, args: &SimulateArgs) -> Result<Option<String>> {
+    let output = args.query.output;
     let topology = Topology::query(controls).await?;
-    let scenario = expand(&topology, request, output)?;
+    let scenario = expand(&topology, args)?;
     let path = format!("/api/v1/forecast?down={}&drained={}", join(&scenario.down, ","), join(&scenario.drained, ","));
     let leaving = &scenario.down | &scenario.drained;
     let outcome = match forecast::query(controls, &leaving, &path, forecast::TIMEOUT).await? {

@@ -57,7 +57,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use isthmus_args::{Cli, Command};
+    use crate::command_line::{Command, CommandLine};
 
     const RULE: &str =
         "apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: {name: a}\nspec:\n  host: a\n";
@@ -68,7 +68,7 @@ mod tests {
 
     fn run_on(path: &Path, options: &[&str]) -> Result<(), String> {
         let typed = ["isthmus", "analyze", path.to_str().unwrap()];
-        let Command::Analyze(args) = Cli::parse_from(typed.iter().chain(options)).command else { panic!() };
+        let Command::Analyze(args) = CommandLine::parse_from(typed.iter().chain(options)).command else { panic!() };
         run(&args).map_err(|error| error.to_string())
     }
 

@@ -9,7 +9,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use isthmus_args::UpArgs;
 use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
     internal::open_log,
@@ -26,6 +25,7 @@ use crate::{
         isthmus_binary, live_view,
         settled::{SETTLE_TIMEOUT, is_settled},
     },
+    local_args::UpArgs,
     shutdown::ShutdownSignal,
 };
 

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, io::IsTerminal, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use isthmus_args::{StateDirArg, UpArgs, UpOptions};
+use isthmus_args::StateDirArg;
 use isthmus_localmesh::{
     command_socket,
     mesh::Mesh,
@@ -26,6 +26,7 @@ use crate::{
         isthmus_binary, live_view,
         settled::{SETTLE_TIMEOUT, is_settled},
     },
+    local_args::UpArgs,
     shutdown::ShutdownSignal,
 };
 
@@ -36,7 +37,7 @@ const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Fails if the mesh cannot start, for example because an address is in use.
-pub async fn run(state: StateDirArg, up: &UpArgs, options: &UpOptions) -> Result<()> {
+pub async fn run(state: StateDirArg, up: &UpArgs) -> Result<()> {
     isthmus_runtime::disk::create_private_files();
     let file = up.file.as_deref().map(MeshFile::load).transpose()?;
     let plan = match &file {
@@ -51,8 +52,8 @@ pub async fn run(state: StateDirArg, up: &UpArgs, options: &UpOptions) -> Result
     plan.tuning.wan_seed = up.seed;
     plan.tuning.outage_timeout_seconds =
         up.outage_timeout.filter(|seconds| *seconds != isthmus_wire::OUTAGE_TIMEOUT_SECONDS);
-    if options.dry_run {
-        let output = OutputArgs { output: options.output.unwrap_or(OutputFormat::Table) };
+    if up.dry_run {
+        let output = OutputArgs { output: up.output.unwrap_or(OutputFormat::Table) };
         return file::check(&file.unwrap_or_default(), output);
     }
     // If the demo does not fit a directory that the user has named, an option was probably forgotten.

@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use http::Method;
 use isthmus_access::target::ControlPlane;
 use isthmus_api::{EndRequest, SwitchoverRequest, SwitchoverRow, SwitchoverState, SwitchoverStep};
-use isthmus_args::SwitchoverArgs;
 use isthmus_client::admin;
 use isthmus_mesh::{
     name::{ClusterName, ServiceName},
@@ -18,6 +17,7 @@ use isthmus_output::stderr;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::args::SwitchoverArgs;
 use crate::{
     author,
     failover::{ControlPlanes, TIMEOUT, unreachable_warnings},

@@ -6,8 +6,8 @@ use std::{
 };
 
 use anyhow::{Result, bail};
-use clap::Parser;
-use isthmus_args::{Cli, Command, MigrateCommand, MigrateMoveArgs};
+use clap::{Args, Command, FromArgMatches};
+use isthmus_args::MigrateMoveArgs;
 use isthmus_kubernetes::kubectl::reference::Reference;
 
 use super::*;
@@ -22,10 +22,8 @@ use crate::{
 
 /// Parses the arguments of `isthmus migrate move`.
 pub fn move_args(typed: &str) -> MigrateMoveArgs {
-    match Cli::parse_from(format!("isthmus migrate move {typed}").split(' ')).command {
-        Command::Migrate(MigrateCommand::Move(args)) => args,
-        other => panic!("{other:?}"),
-    }
+    let command = MigrateMoveArgs::augment_args(Command::new("move").no_binary_name(true));
+    MigrateMoveArgs::from_arg_matches(&command.get_matches_from(typed.split(' '))).unwrap()
 }
 
 /// Returns a line of `istio_requests_total`.

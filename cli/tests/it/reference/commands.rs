@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, Command, builder::StyledStr};
-use isthmus_args::{COMPONENTS, GROUPS};
+use isthmus_commands::internal::{COMPONENTS, GROUPS, definition};
 
 /// An argument that this many commands have alike is described once.
 const SHARED_FROM: usize = 3;
@@ -16,7 +16,7 @@ type Uses = BTreeMap<String, usize>;
 
 #[test]
 fn the_manual_lists_every_command() {
-    let mut root = isthmus_args::command();
+    let mut root = definition();
     root.build();
     let find = |name: &str| root.find_subcommand(name).unwrap();
     let mut uses = Uses::new();

@@ -1,4 +1,4 @@
-//! The help of `isthmus` without a command: the commands of operators by task, on one screen.
+//! The whole command line of release 0.5.0, whose matches programs read with the types of that release.
 
 use std::fmt::Write;
 
@@ -6,7 +6,7 @@ use clap::{CommandFactory, Subcommand};
 
 use crate::{Cli, LaterCommand, LaterOptions, global::GLOBAL_OPTIONS};
 
-/// Tasks, and the commands for each. A test compares them with the commands that exist.
+/// Tasks, and the commands for each.
 pub const GROUPS: [(&str, &[&str]); 11] = [
     ("Try it locally", &["up", "run", "logs", "down"]),
     ("Install", &["install", "upgrade", "uninstall", "migrate", "inject", "node"]),
@@ -48,59 +48,4 @@ fn help_template(command: &clap::Command) -> String {
         let _ = writeln!(template, "  {task:<18}{}", names.join(", "));
     }
     template + &heading(GLOBAL_OPTIONS) + "{options}"
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use clap::error::ErrorKind;
-
-    use super::*;
-
-    fn help(words: &[&str]) -> String {
-        let help = command().version("0").term_width(80).try_get_matches_from(words).unwrap_err();
-        assert_eq!(help.kind(), ErrorKind::DisplayHelp, "{help}");
-        help.to_string()
-    }
-
-    #[test]
-    fn every_command_is_in_one_group() {
-        let grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
-        let unique: BTreeSet<_> = grouped.iter().copied().collect();
-        assert_eq!(unique.len(), grouped.len(), "a command is in two groups");
-        let command = command();
-        let existing = command.get_subcommands().filter(|child| !child.is_hide_set()).map(clap::Command::get_name);
-        assert_eq!(unique, existing.collect());
-    }
-
-    #[test]
-    fn the_help_has_every_command_and_option_on_one_screen() {
-        for option in ["-h", "--help", "help"] {
-            let help = help(&["isthmus", option]);
-            assert!(help.lines().count() <= 24 && help.lines().all(|line| line.chars().count() <= 80), "{help}");
-            assert!(!help.contains(['{', '}', '\x1b']), "{help}");
-            let words: BTreeSet<_> = help.split([' ', ',', '\n']).collect();
-            for name in GROUPS.iter().flat_map(|(_, names)| names.iter()).chain(&["--context", "--state-dir"]) {
-                assert!(words.contains(name), "{name} is missing:\n{help}");
-            }
-        }
-    }
-
-    #[test]
-    fn the_hidden_components_have_their_own_help() {
-        for name in COMPONENTS {
-            assert!(help(&["isthmus", "help", name]).contains(&format!("Usage: isthmus {name}")), "{name}");
-        }
-    }
-
-    #[test]
-    fn every_command_has_global_options_under_their_own_heading() {
-        let mut command = command();
-        command.build();
-        let help = command.find_subcommand_mut("down").unwrap().render_long_help().to_string();
-        let (own, global) = help.split_once("\nGlobal options:\n").expect("a heading for global options");
-        assert!(global.contains("--context") && global.contains("--kubeconfig") && global.contains("--state-dir"));
-        assert!(!own.contains("--context"), "{help}");
-    }
 }

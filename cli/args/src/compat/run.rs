@@ -1,4 +1,4 @@
-//! Options of `isthmus run`.
+//! The options of `isthmus run` in two parts: those of release 0.4.0, and the later ones.
 
 use std::{ffi::OsString, time::Duration};
 

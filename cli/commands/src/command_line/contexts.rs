@@ -1,28 +1,35 @@
 //! `--context` and `--kubeconfig`: Kubernetes clusters, and the commands that can be used with them.
 
 use anyhow::{Result, bail};
+use isthmus_args::{Effect, LinkCommand, StateDirArg};
 
-use super::{Command, ContextArgs, Effect, FederationArgs, InstallCommand, LinkCommand, RoleCommand, StateDirArg};
+use super::{
+    Command, CommandLine,
+    roles::{FederationArgs, RoleCommand},
+};
+use crate::host_args::HostCommand;
 
-impl ContextArgs {
-    /// Returns true if the user selected a Kubernetes cluster.
-    pub fn is_given(&self) -> bool {
-        !self.context.is_empty() || self.kubeconfig.is_some()
+impl CommandLine {
+    /// Decides which Kubernetes clusters the command is meant for. `current` returns the current context of kubectl.
+    ///
+    /// # Errors
+    /// Fails if the global options do not fit the command.
+    pub fn choose_contexts(&mut self, current: impl FnOnce() -> Option<String>) -> Result<()> {
+        self.use_current_context(current, StateDirArg::has_mesh);
+        self.check_supported()?;
+        self.check_state_dir()
     }
 
     /// Adds the current context if none is given, like kubectl. This applies only to commands that change nothing, and
     /// only if no mesh runs on this machine.
-    #[must_use]
-    pub fn or_current(
-        mut self,
+    fn use_current_context(
+        &mut self,
         current: impl FnOnce() -> Option<String>,
-        command: &Command,
-        has_local_mesh: impl FnOnce() -> bool,
-    ) -> Self {
-        if !self.is_given() && command.effect() == Effect::Query && !has_local_mesh() {
-            self.context.extend(current());
+        has_local_mesh: impl FnOnce(&StateDirArg) -> bool,
+    ) {
+        if !self.contexts.is_given() && self.command.effect() == Effect::Query && !has_local_mesh(&self.state_dir) {
+            self.contexts.context.extend(current());
         }
-        self
     }
 
     /// Keeps `uninstall` away from the current context if the user has named only a mesh on this machine. The
@@ -30,9 +37,8 @@ impl ContextArgs {
     ///
     /// # Errors
     /// Fails in that case; the error names both alternatives.
-    pub fn check_state_dir(&self, command: &Command, state: &StateDirArg) -> Result<()> {
-        let is_uninstall = matches!(command, Command::Installation(InstallCommand::Uninstall(_)));
-        if is_uninstall && state.state_dir.is_some() && !self.is_given() {
+    fn check_state_dir(&self) -> Result<()> {
+        if matches!(self.command, Command::Uninstall(_)) && self.state_dir.is_typed() && !self.contexts.is_given() {
             bail!(
                 "--state-dir names a mesh on this machine, but `isthmus uninstall` removes one from Kubernetes; stop \
                  the local mesh with `isthmus down`, or name the Kubernetes cluster with --context"
@@ -46,9 +52,15 @@ impl ContextArgs {
     ///
     /// # Errors
     /// Fails if it does not; the error names an alternative.
-    pub fn check_supported(&self, command: &Command) -> Result<()> {
-        let reason = match command {
-            _ if !self.is_given() => return Ok(()),
+    pub(crate) fn check_supported(&self) -> Result<()> {
+        let reason = match &self.command {
+            _ if !self.contexts.is_given() => return Ok(()),
+            Command::Logs(_) => {
+                bail!("this command reads the logs of a mesh on this machine; on Kubernetes, use `kubectl logs`")
+            }
+            Command::Host(HostCommand::Prepare { .. }) => {
+                bail!("this command acts on this machine; leave out --context")
+            }
             Command::Up(_) => "it starts a mesh on this machine; `isthmus install` installs one on Kubernetes",
             Command::Run(_) => "it runs a program in the mesh on this machine",
             Command::Down => "it stops the mesh on this machine; `isthmus uninstall` removes one from Kubernetes",
@@ -79,19 +91,19 @@ impl ContextArgs {
 mod tests {
     use clap::Parser;
 
-    use crate::Cli;
+    use super::*;
 
     fn check(typed: &str) -> Result<(), String> {
-        let cli = Cli::parse_from(typed.split(' '));
-        cli.contexts.check_state_dir(&cli.command, &cli.state_dir).map_err(|error| error.to_string())?;
-        cli.contexts.check_supported(&cli.command).map_err(|error| error.to_string())
+        let mut line = CommandLine::parse_from(typed.split(' '));
+        line.choose_contexts(|| None).map_err(|error| error.to_string())
     }
 
     #[test]
     fn queries_use_the_current_context_without_a_local_mesh() {
         let contexts = |typed: &str, has_mesh: bool| {
-            let cli = Cli::parse_from(typed.split(' '));
-            cli.contexts.or_current(|| Some("now".into()), &cli.command, || has_mesh).context
+            let mut line = CommandLine::parse_from(typed.split(' '));
+            line.use_current_context(|| Some("now".into()), |_| has_mesh);
+            line.contexts.context
         };
         for query in ["status", "services", "trace a@b c"] {
             assert_eq!(contexts(&format!("isthmus {query}"), false), ["now"]);
@@ -117,6 +129,12 @@ mod tests {
         {
             assert!(check(&format!("isthmus {command} --context east")).is_ok(), "{command}");
         }
+    }
+
+    #[test]
+    fn logs_and_the_preparation_of_a_machine_reject_a_context() {
+        assert!(check("isthmus logs --context east").unwrap_err().contains("kubectl logs"));
+        assert!(check("isthmus host prepare --context east").unwrap_err().contains("leave out --context"));
     }
 
     #[test]

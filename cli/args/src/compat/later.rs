@@ -1,15 +1,10 @@
-//! The commands and options that were added after release 0.4.0. Programs build and match the types of that release, so
-//! these cannot grow, and the additions stand beside them.
+//! The commands and options that release 0.5.0 has added beside the types of 0.4.0.
 
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 
 use crate::{
-    ContextArgs, LogsArgs, RunOptions, StateDirArg, UpOptions, UpgradeOptions,
-    expose::options::{ExposeOptions, ForwardOptions},
-    failover::options::FailoverOptions,
-    federation::LaterMembersCommand,
-    host::LaterHostCommand,
-    switchover::SwitchoverOptions,
+    ContextArgs, ExposeOptions, FailoverOptions, ForwardOptions, LaterHostCommand, LaterMembersCommand, LogsArgs,
+    RunOptions, StateDirArg, SwitchoverOptions, UpOptions, UpgradeOptions,
 };
 
 #[derive(Debug, Subcommand)]
@@ -117,35 +112,5 @@ impl LaterOptions {
             "upgrade" => UpgradeOptions::augment_args(command),
             _ => command,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(typed: &str) -> Result<LaterOptions, clap::Error> {
-        LaterOptions::from_matches(&crate::command().try_get_matches_from(typed.split(' '))?)
-    }
-
-    #[test]
-    fn later_options_are_read_beside_those_of_their_command() {
-        assert!(parse("isthmus switchover db.shop --end --yes").unwrap().change_mesh());
-        assert!(!parse("isthmus switchover db.shop").unwrap().change_mesh());
-        assert!(!parse("isthmus status").unwrap().change_mesh());
-        parse("isthmus switchover db.shop --end --to west").unwrap_err();
-    }
-
-    #[test]
-    fn clusters_and_regions_are_separated_by_spaces_or_commas() {
-        let expected = ["a", "region:EU_1", "b"].map(|text| text.parse::<crate::ClusterSelector>().unwrap());
-        for command in ["cluster drain", "cluster undrain", "failover drill --force"] {
-            assert_eq!(parse(&format!("isthmus {command} a,region:EU_1 b")).unwrap().failover.clusters, expected);
-            for invalid in ["region:", "zone:a", "a,,b", "--reason=none"] {
-                parse(&format!("isthmus {command} {invalid}")).unwrap_err();
-            }
-        }
-        assert_eq!(parse("isthmus failover simulate --down a,region:EU_1 --down b").unwrap().failover.down, expected);
-        assert!(parse("isthmus failover simulate").unwrap().failover.down.is_empty());
     }
 }

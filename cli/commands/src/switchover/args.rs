@@ -1,16 +1,11 @@
-//! `isthmus switchover`.
+//! The options of `isthmus switchover`.
 
 use std::time::Duration;
 
 use clap::Args;
+use isthmus_args::internal::{ConfirmArgs, complete_cluster, complete_service, parse_duration};
 use isthmus_mesh::name::ClusterName;
 use isthmus_output::OutputArgs;
-
-use super::{
-    completion::{complete_cluster, complete_service},
-    confirm::ConfirmArgs,
-    duration::parse_duration,
-};
 
 #[derive(Debug, Args)]
 pub struct SwitchoverArgs {
@@ -42,11 +37,6 @@ pub struct SwitchoverArgs {
     pub confirm: ConfirmArgs,
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-#[derive(Debug, Default, Args)]
-#[non_exhaustive]
-pub struct SwitchoverOptions {
     /// Let all clusters serve the service again, once no policy has singleActive for it.
     #[arg(long, conflicts_with_all = ["to", "abort"])]
     pub end: bool,

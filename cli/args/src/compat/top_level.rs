@@ -1,25 +1,15 @@
-//! The commands directly below `isthmus`.
+//! The commands directly below `isthmus` in release 0.4.0.
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use isthmus_output::OutputArgs;
 
 use crate::{
     AnalyzeArgs, AuthzCommand, CaptureArgs, CheckArgs, ClusterCommand, ContextArgs, CostArgs, DashboardArgs,
     DiagnosticsCommand, ExplainArgs, ExposeArgs, FailoverCommand, FederationCommand, ForwardArgs, HostCommand,
-    InjectArgs, InstallCommand, LinkCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, QueryArgs, RoleCommand,
-    RolloutCommand, RunArgs, ServiceCommand, ServicesArgs, StateDirArg, SwitchoverArgs, TrafficArgs, TrustCommand,
-    UpArgs, WaitArgs,
-    completion::{complete_service, complete_workload},
+    InjectArgs, InstallCommand, LinkCommand, ListCommand, MigrateCommand, NodeCommand, ProxyConfigArgs, RoleCommand,
+    RolloutCommand, RunArgs, ServiceCommand, StateDirArg, SwitchoverArgs, TraceArgs, TrafficArgs, TrustCommand, UpArgs,
+    VersionArgs, WaitArgs,
 };
-
-#[derive(Debug, Args)]
-pub struct VersionArgs {
-    /// Print only the version of this program, and connect to nothing.
-    #[arg(long)]
-    pub client: bool,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
 
 /// A service mesh across clusters, in which each cluster keeps its own keys.
 #[derive(Debug, Parser)]
@@ -198,46 +188,4 @@ pub enum Command {
     Version(VersionArgs),
     #[command(flatten)]
     Role(RoleCommand),
-}
-
-#[derive(Debug, Subcommand)]
-pub enum ListCommand {
-    /// List the clusters of the mesh, and their health as seen from one of them.
-    Clusters(QueryArgs),
-    /// List the services that clients in a cluster can call.
-    Services(ServicesArgs),
-    /// List the endpoints of a service, in all clusters.
-    Endpoints {
-        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
-        #[arg(add = complete_service())]
-        service: String,
-        #[command(flatten)]
-        query: QueryArgs,
-    },
-    /// List proxies, gateways and agents, and whether each has the latest configuration.
-    ProxyStatus(QueryArgs),
-    /// List the configuration of a cluster, and the errors in it.
-    Config(QueryArgs),
-}
-
-#[derive(Debug, Args)]
-pub struct TraceArgs {
-    /// Send the request from this workload, such as curl or bookinfo/curl@us-east.
-    #[arg(add = complete_workload())]
-    pub from: String,
-    /// Send it to this service, with an optional port and path, such as details.bookinfo:9080/details/0.
-    #[arg(add = complete_service())]
-    pub to: String,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::command;
-
-    #[test]
-    fn command_line_definition_is_valid() {
-        command().debug_assert();
-    }
 }

@@ -4,8 +4,7 @@
 use clap::{Arg, ArgAction, ArgMatches, Command, error::ErrorKind};
 use isthmus_mesh::name::ClusterName;
 
-use super::cluster_selector::ClusterSelector;
-use crate::completion::complete_cluster_or_region;
+use crate::{ClusterSelector, completion::complete_cluster_or_region};
 
 const CLUSTERS_HELP: &str = "The clusters; region:NAME stands for all clusters of a region";
 const FORCE_HELP: &str = "Start even if the forecast says that requests would fail or a service would be unprotected";

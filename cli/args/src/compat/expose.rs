@@ -1,4 +1,4 @@
-//! The [later options](crate::LaterOptions) of `isthmus expose` and `forward`.
+//! The options of `isthmus expose` and `forward` in two parts: those of release 0.4.0, and the later ones.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -6,15 +6,43 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{ArgAction, ArgMatches, Args, Command, FromArgMatches, error::ErrorKind, parser::ValueSource};
 use ipnet::IpNet;
+use isthmus_localmesh::plan::workload_spec::{PortForward, PortSpec};
 
-use super::server_address::ServerAddress;
-use crate::duration::parse_duration;
+use crate::{ServerAddress, StoredWorkloadArgs, duration::parse_duration};
 
+const MAX_PATH_LENGTH: usize = 1024;
 const HEALTH_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
 const ADDRESS_HELP: &str = "The IP address or host name of the server; repeat it for up to 16 servers";
+
+#[derive(Debug, Args)]
+pub struct ExposeArgs {
+    /// A port of the service, with the server's port if that differs. The health check uses the first.
+    #[arg(long, value_name = "PORT[:TARGET][/PROTOCOL]", requires = "name", conflicts_with = "remove")]
+    pub port: Vec<PortSpec>,
+    /// The address of the server, on this machine or in its network.
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1", requires = "port")]
+    pub address: IpAddr,
+    /// A path that a healthy server answers with a status from 200 to 399 [default: check only the port].
+    #[arg(long, value_name = "PATH", value_parser = parse_path, requires = "port")]
+    pub health_path: Option<String>,
+    /// Let other clusters call the service.
+    #[arg(long, requires = "port")]
+    pub export: bool,
+    #[command(flatten)]
+    pub workload: StoredWorkloadArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct ForwardArgs {
+    #[command(flatten)]
+    pub workload: StoredWorkloadArgs,
+    /// Up to 32 local ports, each with its service, such as 8080:reviews.bookinfo:9080.
+    #[arg(value_name = "LOCAL_PORT:SERVICE:PORT", num_args = 1..=32, conflicts_with = "remove")]
+    pub ports: Vec<PortForward>,
+}
 
 #[derive(Debug, Default, Args)]
 #[non_exhaustive]
@@ -55,6 +83,15 @@ pub struct ForwardOptions {
     /// A network whose containers and machines may all use the ports, such as 172.17.0.0/16; repeat it for up to 32.
     #[arg(long, value_name = "CIDR", value_parser = parse_network, requires = "address")]
     pub allow_from: Vec<IpNet>,
+}
+
+fn parse_path(text: &str) -> Result<String> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%?&=:,+@".contains(&byte));
+    ensure!(
+        text.starts_with('/') && is_plain && text.len() <= MAX_PATH_LENGTH,
+        "write a percent-encoded path of up to {MAX_PATH_LENGTH} characters, such as /healthz"
+    );
+    Ok(text.to_owned())
 }
 
 fn parse_interval(text: &str) -> Result<Duration> {

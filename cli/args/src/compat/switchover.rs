@@ -1,0 +1,53 @@
+//! The options of `isthmus switchover` in two parts: those of release 0.4.0, and the later one.
+
+use std::time::Duration;
+
+use clap::Args;
+use isthmus_mesh::name::ClusterName;
+use isthmus_output::OutputArgs;
+
+use crate::{
+    completion::{complete_cluster, complete_service},
+    confirm::ConfirmArgs,
+    duration::parse_duration,
+};
+
+#[derive(Debug, Args)]
+pub struct SwitchoverArgs {
+    /// The service, as postgres.shop or shop/postgres.
+    #[arg(add = complete_service())]
+    pub service: String,
+    /// The cluster that becomes active.
+    #[arg(long, value_name = "CLUSTER", add = complete_cluster())]
+    pub to: Option<ClusterName>,
+    /// The shell command that promotes the standby once the old cluster is closed.
+    #[arg(long, value_name = "COMMAND", requires = "to")]
+    pub promote: Option<String>,
+    /// Stop once the old cluster is closed, and go on holding new connections.
+    #[arg(long, requires = "to", conflicts_with = "promote")]
+    pub hold: bool,
+    /// Do not wait for the old cluster, whose own clients may go on writing there.
+    #[arg(long, requires = "to")]
+    pub force: bool,
+    /// Take back an unfinished switchover.
+    #[arg(long, conflicts_with = "to")]
+    pub abort: bool,
+    /// The longest wait for each step of the mesh.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = parse_duration)]
+    pub timeout: Duration,
+    /// The reason, for the history.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub reason: String,
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Default, Args)]
+#[non_exhaustive]
+pub struct SwitchoverOptions {
+    /// Let all clusters serve the service again, once no policy has singleActive for it.
+    #[arg(long, conflicts_with_all = ["to", "abort"])]
+    pub end: bool,
+}

@@ -1,0 +1,50 @@
+//! `isthmus version`, `trace`, and the commands that list the parts of a mesh.
+
+use clap::{Args, Subcommand};
+use isthmus_output::OutputArgs;
+
+use crate::{
+    QueryArgs, ServicesArgs,
+    completion::{complete_service, complete_workload},
+};
+
+#[derive(Debug, Args)]
+pub struct VersionArgs {
+    /// Print only the version of this program, and connect to nothing.
+    #[arg(long)]
+    pub client: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ListCommand {
+    /// List the clusters of the mesh, and their health as seen from one of them.
+    Clusters(QueryArgs),
+    /// List the services that clients in a cluster can call.
+    Services(ServicesArgs),
+    /// List the endpoints of a service, in all clusters.
+    Endpoints {
+        /// Choose the service, as reviews.bookinfo or bookinfo/reviews.
+        #[arg(add = complete_service())]
+        service: String,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+    /// List proxies, gateways and agents, and whether each has the latest configuration.
+    ProxyStatus(QueryArgs),
+    /// List the configuration of a cluster, and the errors in it.
+    Config(QueryArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct TraceArgs {
+    /// Send the request from this workload, such as curl or bookinfo/curl@us-east.
+    #[arg(add = complete_workload())]
+    pub from: String,
+    /// Send it to this service, with an optional port and path, such as details.bookinfo:9080/details/0.
+    #[arg(add = complete_service())]
+    pub to: String,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}

@@ -1,0 +1,9 @@
+//! Forms that earlier releases offered and that Isthmus itself no longer uses. They convert, and decide nothing.
+
+#![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
+#![allow(deprecated)]
+#![allow(clippy::needless_update, reason = "a new option gets its default without an edit here")]
+
+mod args;
+#[cfg(target_os = "linux")]
+pub(crate) mod launch;
