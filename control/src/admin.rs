@@ -26,7 +26,7 @@ use crate::{
     },
     author::Authors,
     commit::{cancel_and_commit, start_and_commit},
-    reconciler::{Handle, Input},
+    reconciler::{Handle, Input, Message},
 };
 
 /// Returns the routes under `/api`.
@@ -81,14 +81,14 @@ async fn endpoints(State(reconciler): State<Handle>, Query(query): Query<Endpoin
 }
 
 async fn failover(State(reconciler): State<Handle>) -> Response {
-    match reconciler.call(|reconciler| reconciler.whole_failover_rows()).await {
+    match reconciler.ask(Message::ListFailover).await {
         Some(rows) => Json(rows).into_response(),
         None => (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping").into_response(),
     }
 }
 
 async fn calls(State(reconciler): State<Handle>) -> Response {
-    match reconciler.call(|reconciler| reconciler.saved_calls()).await {
+    match reconciler.ask(Message::ListCalls).await {
         Some(calls) => Json(calls.rows(unix_ms())).into_response(),
         None => (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping").into_response(),
     }

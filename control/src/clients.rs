@@ -221,6 +221,11 @@ impl Clients {
         self.by_name.values().filter(|client| client.connected).map(|client| (client.stream, client))
     }
 
+    /// Returns true while a stream is the current one of a client.
+    pub(crate) fn is_connected(&self, stream: u64) -> bool {
+        self.streams.get(&stream).and_then(|key| self.by_name.get(key)).is_some_and(|client| client.connected)
+    }
+
     /// Returns the open streams of a workload. An ambient pod has one for each node proxy that serves it.
     pub(crate) fn streams_of(&self, name: &str, identity: &SpiffeId) -> Vec<u64> {
         let first: ClientKey = (Role::Proxy, identity.namespace().to_owned(), name.to_owned(), None);

@@ -16,10 +16,7 @@ pub(crate) async fn start_and_commit(
     request: StartRequest,
     group: Option<u64>,
 ) -> Result<Started, String> {
-    let mut started = match group {
-        Some(group) => reconciler.start_operation_in(group, request).await?,
-        None => reconciler.start_operation(request).await?,
-    };
+    let mut started = reconciler.submit_operation(request, group).await?;
     started.uncommitted = !(started.quorum && reconciler.wait_committed(started.name.clone(), COMMIT_TIMEOUT).await);
     Ok(started)
 }

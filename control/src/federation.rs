@@ -7,6 +7,7 @@ pub mod key_rotation;
 mod key_store;
 pub mod known_members;
 pub mod own_statements;
+pub(crate) mod peer_ingresses;
 pub mod publish_stream;
 pub mod publisher;
 pub mod remote_state;

@@ -4,12 +4,13 @@
 //! ```text
 //! objects ────────► sources ────┐                ┌─► feed ──► proxies, gateways
 //! registrations ──► feed ───────┤                ├─► publisher ──► federation member
-//! statements ─────► watch ──────┼─► reconciler ──┼─► DNS
+//! statements ─────► watch ──────┤                ├─► DNS
+//! summaries ──────► exchange ───┼─► reconciler ──┼─► observer ──► summary, dashboard
 //! operators ──────► admin port ─┤                ├─► rows for the API
 //! every 500 ms ─────────────────┘                └─► the other replicas
 //! ```
-//! One task, the [`reconciler`], owns all inputs. All other tasks send it inputs or read its outputs. Decisions are
-//! state machines without I/O that take the time as an argument.
+//! Data runs one way. One task, the [`reconciler`], owns all inputs. All other tasks put messages into its one queue, or
+//! read its outputs. Decisions are state machines without I/O that take the time as an argument.
 //!
 //! Valid configuration is never replaced by nothing: if a file becomes invalid, the federation member is away or
 //! control restarts, the last state stays in force. It is in the state directory, where each file is written as a whole
@@ -37,6 +38,7 @@
 //! | [`webhook`] | sidecar injection and validation for the API server (port 15017) |
 //! | [`dashboard`] | the page and its API, with logins and actions (port 15070) |
 //! | [`api`], [`admin`] | the types and the routes of `/api/*` |
+//! | `internal`, `compat` | the function that starts control; what only programs of earlier releases use |
 
 pub mod admin;
 pub mod api;
@@ -45,6 +47,7 @@ pub mod ca;
 mod call_memory;
 pub mod clients;
 mod commit;
+mod compat;
 pub mod config;
 pub mod dashboard;
 pub mod dns;
@@ -54,6 +57,8 @@ pub mod failover;
 pub mod federation;
 pub mod feed;
 pub mod health;
+#[doc(hidden)]
+pub mod internal;
 pub mod kubernetes;
 pub mod metrics;
 pub mod objects;
@@ -74,4 +79,6 @@ pub mod webhook;
 
 pub use config::{Config, Options};
 pub use error::Error;
+#[doc(hidden)]
+#[allow(deprecated)]
 pub use run::{run, run_with};

@@ -8,6 +8,7 @@
 //!    └─────────── store ◄──── series, events
 //! ```
 //! Encoding, summing up and answering run on blocking threads, one at a time, so the reconciler never waits for them.
+//! The observer only reads from the reconciler, so nothing that proxies get depends on its loop.
 
 mod authority;
 mod clocks;
@@ -28,8 +29,7 @@ use isthmus_dashboard::{
     Dashboard, Error,
     api::{
         ConfigObject, CostQuery, Costs, Event, Failover, Federation, Forecast, Graph, Prices, Program, Range,
-        ReadinessReport, Rollout, Scenario, Service, ServiceDetail, ServicePage, Simulation, SimulationPage, Trust,
-        overview::Mesh,
+        ReadinessReport, Rollout, Scenario, ServicePage, SimulationPage, Trust, overview::Mesh,
     },
     series::Series,
 };
@@ -136,14 +136,9 @@ impl Observer {
         let work = tokio::spawn(async move {
             guard.as_ref()?;
             let observation = reconciler.observe().await?;
-            guard.as_mut()?.set_offline(reconciler.call(|reconciler| reconciler.offline_machines()).await?);
-            let published = guard.as_ref()?.dashboard().map(Dashboard::public_hosts).unwrap_or_default();
-            let hosts = reconciler.call(|reconciler| reconciler.exchange_public_hosts(published)).await?;
-            guard.as_mut()?.new_public_hosts = hosts;
-            let published = guard.as_ref()?.dashboard().map(Dashboard::zone_reports).unwrap_or_default();
-            let report = reconciler.call(|reconciler| reconciler.exchange_zone_reports(published)).await?;
-            guard.as_mut()?.zone_report = report;
-            spawn_blocking(move || guard.as_mut().map(|collector| collector.update(observation, &store))).await.ok()
+            let findings = reconciler.outputs().findings.borrow().clone();
+            let update = move || guard.as_mut().map(|collector| collector.update(observation, findings, &store));
+            spawn_blocking(update).await.ok()
         });
         let _ = work.await;
     }
@@ -154,7 +149,7 @@ impl Observer {
         self.changes.subscribe()
     }
 
-    async fn answer<T: Send + 'static>(
+    pub(crate) async fn answer<T: Send + 'static>(
         &self,
         build: impl FnOnce(&Dashboard) -> T + Send + 'static,
     ) -> Result<T, Error> {
@@ -163,23 +158,13 @@ impl Observer {
         answer.ok_or_else(|| Error::Unavailable("this control plane is starting or stopping; try again".into()))
     }
 
-    /// Returns [`Observer::overview`] in the types of 0.4.0.
-    pub async fn mesh(&self, range: Range) -> Result<isthmus_dashboard::api::Mesh, Error> {
-        self.overview(range).await.map(Into::into)
-    }
-
     /// Answers `GET mesh`.
     pub async fn overview(&self, range: Range) -> Result<Mesh, Error> {
         let series: Option<Series> = if range == Range::Hour { None } else { Some(self.store.read(None, range).await) };
         self.answer(move |dashboard| dashboard.overview(series.as_ref())).await
     }
 
-    /// Answers `GET services`.
-    pub async fn services(&self) -> Result<Vec<Service>, Error> {
-        self.answer(|dashboard| dashboard.services().to_vec()).await
-    }
-
-    /// Returns the same as JSON, without a copy of the list.
+    /// Answers `GET services`, without a copy of the list.
     pub(crate) async fn services_json(&self) -> Result<String, Error> {
         let json = self.answer(|dashboard| serde_json::to_string(dashboard.services())).await?;
         json.map_err(|error| Error::Unavailable(format!("the services cannot be encoded: {error}")))
@@ -188,11 +173,6 @@ impl Observer {
     /// Answers `GET programs`.
     pub(crate) async fn programs(&self) -> Result<Vec<Program>, Error> {
         self.answer(Dashboard::programs).await
-    }
-
-    /// Returns a service with its series, routes and calls.
-    pub async fn service(&self, name: String, range: Range) -> Result<ServiceDetail, Error> {
-        self.service_page(name, range).await.map(|page| page.detail)
     }
 
     /// Answers `GET services/{namespace}/{name}`.
@@ -216,11 +196,6 @@ impl Observer {
     /// Answers `GET events`.
     pub async fn events(&self, since_ms: u64) -> Result<Vec<Event>, Error> {
         self.answer(move |dashboard| dashboard.events(since_ms)).await
-    }
-
-    /// Predicts where requests would go.
-    pub async fn simulate(&self, scenario: Scenario) -> Result<Simulation, Error> {
-        self.answer(|dashboard| dashboard.simulate(scenario)).await?
     }
 
     /// Answers `GET simulate`.

@@ -5,7 +5,6 @@ mod stores;
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
 use isthmus_ca::Ca;
 use isthmus_kubernetes::request_metrics;
 use isthmus_mesh::{name::SpiffeId, ports};
@@ -27,6 +26,9 @@ use isthmus_wire::{
 use tokio::task::JoinSet;
 
 use self::startup::Startup;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::run::{run, run_with};
 use crate::{
     admin,
     author::Authors,
@@ -40,29 +42,13 @@ use crate::{
     metrics::{Metrics, catalog},
     observe::{self, Observer},
     reconciler::{Handle, gauges::GaugeSource, snapshot_cache::Snapshot},
-    replicas::{self, grpc::ActiveStateReceiver},
+    replicas,
     sources::istio_roots,
     tasks::SpawnBoxed,
 };
 
 /// Runs one cluster's control plane until the drain.
-///
-/// # Errors
-/// Fails if it cannot start: a port is in use, a state file cannot be read, or the CA cannot be opened.
-pub fn run(config: Config, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    run_with(config, Options::default(), drain)
-}
-
-/// Does what [`run`] does, with options.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_with(config: Config, options: Options, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
-    // Behind a pointer, its code is compiled with this crate and not with the command line.
-    Box::pin(run_until_drained(config, options, drain))
-}
-
-async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
+pub(crate) async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
     // The binary may have initialized logging already. Then its filter stays.
     let _ = logs::init("control", config.common.log.as_deref().unwrap_or("info"), false);
     let admin = Admin::bind(&config.common, "control")?;
@@ -92,7 +78,7 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
     let startup = startup.with_ambient(cluster.as_ref().map(Kubernetes::ambient_channels).unwrap_or_default());
     let history = cluster.is_some().then(|| startup.history_source());
     let routes = tonic::service::Routes::new(RateLimitsServer::new(startup.rate_limits()));
-    let (reconciler, active_state, exchange) = startup.start_tasks(options, cluster.as_ref(), &mut tasks).await?;
+    let (reconciler, exchange) = startup.start_tasks(options, cluster.as_ref(), &mut tasks).await?;
     let key_store = KeyStore { file: config.federation_key(), secret: cluster.as_ref().map(Kubernetes::key_secret) };
     let key_rotation = KeyRotation::new(config.common.cluster.clone(), key_store.clone(), exchange.clone());
     tasks.spawn_boxed(key_rotation.clone().run(drain.clone()));
@@ -102,7 +88,7 @@ async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Re
     let trust_domain = config.common.cluster.trust_domain(&config.common.mesh);
     let feed = feed::Service::new(reconciler.clone(), trust_domain, drain.clone()).with_events(events.clone());
     let routes = routes.add_service(FeedServer::new(feed).max_decoding_message_size(crate::feed::MAX_REQUEST_BYTES));
-    serve(&config, routes, (ca, active_state), &identity, (reconciler.clone(), authority.ca()), (&mut tasks, &drain))?;
+    serve(&config, routes, ca, &identity, (reconciler.clone(), authority.ca()), (&mut tasks, &drain))?;
     let admin = admin.metrics(GaugeSource::new(reconciler.clone()));
     let options =
         ca::Options { source: plugin_source, shared_secret: cluster.as_ref().map(Kubernetes::shared_secret), events };
@@ -183,7 +169,7 @@ async fn wait_for_tasks(mut tasks: JoinSet<()>) {
 fn serve(
     config: &Config,
     routes: tonic::service::Routes,
-    (ca_server, active_state): (CertificateAuthorityServer<isthmus_ca::grpc::Service>, ActiveStateReceiver),
+    ca_server: CertificateAuthorityServer<isthmus_ca::grpc::Service>,
     identity: &Identity,
     (reconciler, ca): (Handle, Ca),
     (tasks, drain): (&mut JoinSet<()>, &Drain),
@@ -199,6 +185,7 @@ fn serve(
         state_dir,
         control_identity: control_identity.clone(),
     });
+    let active_state = reconciler.outputs().active_state.clone();
     let replicas = ReplicasServer::new(replicas::grpc::Service::new(
         (reconciler, ca),
         active_state,

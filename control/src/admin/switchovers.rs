@@ -16,13 +16,13 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     author::Authors,
-    reconciler::{Handle, Reconciler},
+    reconciler::{Handle, Message, Outcome},
 };
 
 const STOPPING: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "this control is stopping");
 
 pub(super) async fn list(State(reconciler): State<Handle>) -> response::Result<Json<Vec<SwitchoverState>>> {
-    Ok(Json(reconciler.call(|reconciler| reconciler.switchovers()).await.ok_or(STOPPING)?))
+    Ok(Json(reconciler.ask(Message::ListSwitchovers).await.ok_or(STOPPING)?))
 }
 
 pub(super) async fn step(
@@ -33,7 +33,7 @@ pub(super) async fn step(
 ) -> response::Result<Json<Decision>> {
     let mut step: SwitchoverStep = parse(&body)?;
     step.request.author = authorized_author(&authors, &head, &step.request.author).await?;
-    run(&reconciler, |reconciler| reconciler.switch_over(step)).await
+    run(&reconciler, |reply| Message::SwitchOver(step, reply)).await
 }
 
 pub(super) async fn claim(
@@ -48,7 +48,7 @@ pub(super) async fn claim(
         Claim::Renew | Claim::Release => String::new(),
         _ => authorized_author(&authors, &head, &request.author).await?,
     };
-    run(&reconciler, move |reconciler| reconciler.claim_switchover(&request)).await
+    run(&reconciler, |reply| Message::ClaimSwitchover(request, reply)).await
 }
 
 pub(super) async fn end(
@@ -59,7 +59,7 @@ pub(super) async fn end(
 ) -> response::Result<Json<Decision>> {
     let mut request: EndRequest = parse(&body)?;
     request.author = authorized_author(&authors, &head, &request.author).await?;
-    run(&reconciler, |reconciler| reconciler.end_single_active(request)).await
+    run(&reconciler, |reply| Message::EndSingleActive(request, reply)).await
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, (StatusCode, String)> {
@@ -72,10 +72,7 @@ async fn authorized_author(authors: &Authors, head: &Parts, claimed: &str) -> re
     Ok(authors.of(head, claimed).await?)
 }
 
-async fn run<T: Send + 'static>(
-    reconciler: &Handle,
-    command: impl FnOnce(&mut Reconciler) -> Result<T, String> + Send + 'static,
-) -> response::Result<Json<T>> {
-    let result = reconciler.call(command).await.ok_or(STOPPING)?;
+async fn run<T>(reconciler: &Handle, command: impl FnOnce(Outcome<T>) -> Message) -> response::Result<Json<T>> {
+    let result = reconciler.ask(command).await.ok_or(STOPPING)?;
     Ok(Json(result.map_err(|reason| (StatusCode::CONFLICT, reason))?))
 }

@@ -26,13 +26,20 @@ pub(crate) struct Store<T> {
     value: Option<T>,
     error: Option<String>,
     tenure: u64,
+    has_backend: bool,
     is_leading: bool,
     /// True if this replica has been active ever since the value was read.
     is_current: bool,
 }
 
 impl<T: PartialEq> Store<T> {
-    /// Returns the requests for a backend.
+    /// Returns the requests for a backend. The store is loading until that backend has answered.
+    pub(crate) fn attach_backend(&mut self) -> watch::Receiver<Request<T>> {
+        self.has_backend = true;
+        self.requests()
+    }
+
+    /// Returns the latest request, and its changes.
     pub(crate) fn requests(&self) -> watch::Receiver<Request<T>> {
         self.requests.subscribe()
     }
@@ -52,14 +59,6 @@ impl<T: PartialEq> Store<T> {
         }
     }
 
-    /// Returns the latest request.
-    pub(crate) fn last_request(&self) -> Request<T>
-    where
-        T: Clone,
-    {
-        self.requests.borrow().clone()
-    }
-
     pub(crate) fn receive(&mut self, response: Response<T>) {
         self.error = response.value.as_ref().err().cloned();
         if let Ok(value) = response.value {
@@ -70,7 +69,7 @@ impl<T: PartialEq> Store<T> {
 
     /// Returns true if there is a backend, which has not answered yet.
     pub(crate) fn is_loading(&self) -> bool {
-        self.value.is_none() && self.error.is_none() && !self.requests.is_closed()
+        self.value.is_none() && self.error.is_none() && self.has_backend
     }
 
     /// Returns the value as it was last read.

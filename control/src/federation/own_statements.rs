@@ -15,7 +15,7 @@ use isthmus_wire::federation::{
 use tonic::{Status, transport::Channel};
 
 use crate::{
-    reconciler::Handle,
+    reconciler::{Handle, Message},
     remote_clusters::{extend, verify},
 };
 
@@ -88,7 +88,7 @@ impl Adoption {
     /// Hands it to the reconciler. Returns false if that has stopped.
     pub(super) async fn deliver(self, reconciler: &Handle) -> bool {
         if let Some(inherited) = self.inherited {
-            reconciler.call(move |reconciler| reconciler.receive_own_card(inherited)).await;
+            reconciler.tell(Message::OwnCard(inherited)).await;
         }
         reconciler.adopt(self.contents).await
     }

@@ -23,7 +23,7 @@ use crate::{
         remote_state::{RemoteState, StateFiles},
     },
     metrics::Metrics,
-    reconciler::{Handle, Input},
+    reconciler::{Handle, Input, Message},
 };
 
 /// Changes within this time reach the reconciler together.
@@ -195,6 +195,6 @@ impl WatchStream {
         let members: BTreeMap<_, _> =
             self.state.rotated_members().map(|(name, record)| (name.clone(), record.clone())).collect();
         self.exchange.rotated_members.send_replace(members.clone());
-        self.reconciler.call(|reconciler| reconciler.set_rotated_members(members)).await;
+        self.reconciler.tell(Message::RotatedMembers(members)).await;
     }
 }

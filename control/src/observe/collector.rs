@@ -1,17 +1,14 @@
 //! The work of each second: renews and publishes the local summary, takes those of other clusters, and updates the
 //! dashboard.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::{collections::BTreeMap, path::Path};
 
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
-    summary::{self, Annexes, Ledger, Part, ReportedProblem, SharedSummary, Status, Summary},
+    summary::{self, Annexes, Ledger, ReportedProblem, SharedSummary, Status, Summary},
 };
-use isthmus_mesh::{name::ClusterName, public_host::PublicHosts};
+use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::wall_clock::unix_ms;
 use tokio::sync::watch;
 
@@ -28,7 +25,7 @@ use crate::{
     api::Event,
     federation::exchange::Exchange,
     readiness,
-    reconciler::Observation,
+    reconciler::{Findings, Observation},
     trust::{ClusterTrust, MeshTrust, Process},
 };
 
@@ -48,10 +45,6 @@ pub(super) struct Collector {
     ledger: Ledger,
     summary: Summary,
     annexes: Annexes,
-    /// The hosts of the local ingresses, if they have changed since the last update.
-    pub(super) new_public_hosts: Option<PublicHosts>,
-    /// This cluster's part of a public zone.
-    pub(super) zone_report: isthmus_mesh::public_dns::Report,
     shared: SharedSummary,
     /// The version of the last summary of each other cluster, and whether it was valid.
     received: BTreeMap<ClusterName, (u64, bool)>,
@@ -82,8 +75,6 @@ impl Collector {
             ledger: Ledger::default(),
             summary,
             annexes: Annexes::default(),
-            new_public_hosts: None,
-            zone_report: Default::default(),
             shared: SharedSummary::default(),
             received,
         }
@@ -94,11 +85,7 @@ impl Collector {
         self.is_ready.then_some(&self.dashboard)
     }
 
-    pub(super) fn set_offline(&mut self, machines: BTreeSet<ClusterName>) {
-        self.dashboard.set_offline(machines);
-    }
-
-    pub(super) fn update(&mut self, observation: Observation, store: &Store) {
+    pub(super) fn update(&mut self, observation: Observation, findings: Findings, store: &Store) {
         let Observation {
             mut membership,
             mut status,
@@ -128,12 +115,11 @@ impl Collector {
         let rehearsal = self.rehearsal.summary();
         is_news |= !rehearsal.is_same(&self.annexes.rehearsal) && *rehearsal != *self.annexes.rehearsal;
         self.annexes.rehearsal = rehearsal;
-        if let Some(hosts) = self.new_public_hosts.take() {
-            // An empty list is encoded too, because only a cluster of an older release sends nothing.
-            self.annexes.public_hosts = Part::new(hosts);
-            is_news = true;
-        }
-        is_news |= self.annexes.public_dns.set(self.zone_report.clone());
+        let ingresses = findings.ingresses;
+        is_news |= !ingresses.hosts.is_same(&self.annexes.public_hosts);
+        self.annexes.public_hosts = ingresses.hosts;
+        is_news |= *ingresses.zone != *self.annexes.public_dns;
+        self.annexes.public_dns = ingresses.zone;
         processes.push(self.member.borrow().clone());
         let trust = self.authority.describe(window.as_ref(), &trusted_roots, &processes, &self.summary.trust, now_ms);
         is_news |= has_trust_changed(&self.summary.trust, &trust);
@@ -146,6 +132,7 @@ impl Collector {
         if is_news {
             self.publish();
         }
+        self.dashboard.set_offline(findings.offline);
         self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);
         self.dashboard.set_annexes(&self.cluster, self.annexes.clone());
         self.receive(&membership.members);

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     federation::exchange::Exchange,
-    reconciler::{self, Reconciler},
+    reconciler::{self, Message},
 };
 
 /// The format of the stored needs.
@@ -72,7 +72,7 @@ impl Task {
         let mut next_request = None;
         loop {
             tokio::select! {
-                _ = ticks.tick() => match self.reconciler.call(Reconciler::rehearsal_inputs).await {
+                _ = ticks.tick() => match self.reconciler.ask(Message::ReadRehearsalInputs).await {
                     Some(Some(inputs)) => rehearser.update(inputs, self.handle.summaries()),
                     Some(None) => {}
                     None => return Ok(()),

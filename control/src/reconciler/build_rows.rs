@@ -26,7 +26,7 @@ impl Reconciler {
             config: self.config_rows(),
             operations: self.failover.operation_rows(now),
             history: self.failover.history.iter().cloned().collect(),
-            publisher: self.publisher_status.clone(),
+            publisher: self.federation.publisher.clone(),
             ..Rows::default()
         };
         for table in large {
@@ -44,7 +44,7 @@ impl Reconciler {
     }
 
     /// Returns the rows of `/api/failover`.
-    pub(crate) fn whole_failover_rows(&self) -> Vec<WholeFailoverRow> {
+    pub(super) fn whole_failover_rows(&self) -> Vec<WholeFailoverRow> {
         let now = Duration::from_millis(self.now_ms());
         self.failover_rows(now).into_iter().map(|row| self.failover.with_own_answers(row, now)).collect()
     }
@@ -78,23 +78,23 @@ impl Reconciler {
         std::iter::once(self.local_cluster_row())
             .chain(
                 self.remote_clusters()
-                    .map(|cluster| self.health.cluster_row(cluster, self.remote_clusters.as_deref(), now)),
+                    .map(|cluster| self.health.cluster_row(cluster, self.federation.remote_clusters.as_deref(), now)),
             )
             .collect()
     }
 
     pub(super) fn local_cluster_row(&self) -> ClusterRow {
-        let reason = match (self.publisher_status.member_connected, self.federation_status.quorum) {
+        let reason = match (self.federation.publisher.member_connected, self.federation.status.quorum) {
             (false, _) => "this cluster; its federation member is not connected".to_owned(),
             (true, false) => "this cluster; the federation has no quorum".to_owned(),
-            (true, true) => format!("this cluster; the leader of the federation is {}", self.federation_status.leader),
+            (true, true) => format!("this cluster; the leader of the federation is {}", self.federation.status.leader),
         };
         ClusterRow {
             name: self.settings.cluster.to_string(),
             is_local: true,
             region: self.settings.region.clone(),
             zones: self.settings.zones.clone(),
-            health: if self.publisher_status.member_connected {
+            health: if self.federation.publisher.member_connected {
                 ClusterHealth::Healthy
             } else {
                 ClusterHealth::FederationDown

@@ -21,9 +21,9 @@ impl Reconciler {
     /// Returns true if a snapshot may be published: the inputs are known, local endpoints are registered, and the federation
     /// member had its chance to return lost policies.
     fn may_publish(&self) -> bool {
-        let timeout = if self.replicated { STARTUP_TIMEOUT } else { STARTUP_GRACE };
+        let timeout = if self.replication.is_replicated { STARTUP_TIMEOUT } else { STARTUP_GRACE };
         self.are_inputs_known_after(timeout)
-            && (self.outputs.snapshots.borrow().is_some()
+            && (self.outputs.has_snapshot()
                 || self.have_sidecars_registered() && !self.inherited.loss.awaits_card(self.started_at.elapsed())
                 || self.started_at.elapsed() >= STARTUP_TIMEOUT)
     }
@@ -40,25 +40,24 @@ impl Reconciler {
     /// promises, which may have no policy any more.
     fn are_inputs_known_after(&self, timeout: Duration) -> bool {
         let elapsed = self.started_at.elapsed();
-        let awaits_peer = self.replicated && self.awaits_peer_state && elapsed < STARTUP_GRACE;
+        let awaits_peer = self.replication.awaits_peer() && elapsed < STARTUP_GRACE;
         let awaits_store =
             (self.active_clusters.is_loading() || self.inherited.store.is_loading()) && elapsed < STARTUP_TIMEOUT;
         self.sources.as_ref().is_some_and(|sources| sources.loaded)
             && !awaits_store
-            && ((self.remote_clusters.is_some() && !awaits_peer) || elapsed >= timeout)
+            && ((self.federation.remote_clusters.is_some() && !awaits_peer) || elapsed >= timeout)
     }
 
     /// Sets control ready once a snapshot was published, or if only the registrations of sidecars are missing. These
     /// connect only to a ready control plane.
     pub(super) fn update_readiness(&self) {
-        let has_published = self.outputs.snapshots.borrow().is_some();
-        if has_published || self.are_inputs_known_after(STARTUP_GRACE) && !self.may_publish() {
+        if self.outputs.has_snapshot() || self.are_inputs_known_after(STARTUP_GRACE) && !self.may_publish() {
             self.outputs.ready.set_ready();
         }
     }
 
     pub(super) fn is_first_compile_due(&self) -> bool {
-        self.outputs.snapshots.borrow().is_none() && self.may_publish()
+        !self.outputs.has_snapshot() && self.may_publish()
     }
 
     pub(super) fn is_postponed_due(&self) -> bool {
@@ -68,7 +67,7 @@ impl Reconciler {
 
     /// Compiles what changed and publishes the result.
     pub(super) fn compile(&mut self) {
-        self.compile_at = None;
+        self.schedule.begin();
         if !self.may_publish() {
             return;
         }
@@ -82,21 +81,25 @@ impl Reconciler {
         self.health.set_stale_after(compiled.stale_after);
         timer.observe_duration();
         self.log_diagnostics(&compiled);
-        self.persist_address_indexes(&compiled);
+        self.addresses.update(&compiled.address_indexes, &self.state_files);
         self.compiled = Arc::new(compiled);
+        // Afterwards the tick does this. The first summary must not lack the hosts, as that of an older release does.
+        if !self.outputs.has_snapshot() {
+            self.refresh_ingresses();
+        }
         let changed = self.update_snapshot(Failover::decide_changed);
         self.metrics.resource_changes.inc_by(changed);
         self.publish_snapshot();
         self.advance_rollouts();
         self.publish_contents();
-        if self.address_indexes_saved {
+        if self.addresses.is_saved() {
             self.outputs.compiled.send_replace(Some(self.compiled.clone()));
         }
         self.update_readiness();
     }
 
     fn compile_inputs(&mut self) -> Compiled {
-        let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
+        let remote_clusters = self.federation.remote_clusters.clone().unwrap_or_default();
         let sources = self.sources.clone().unwrap_or_default();
         let pins = self.failover.operations.pins(Duration::from_millis(self.now_ms()));
         let drained_zones =
@@ -113,7 +116,7 @@ impl Reconciler {
             workloads: self.registry.endpoints(),
             remote_clusters: &remote_clusters,
             health_records: &self.health.records(),
-            address_indexes: &self.address_indexes,
+            address_indexes: self.addresses.indexes(),
             policies_first_seen: &policies_first_seen,
             exports_first_seen: self.first_seen.exports_ms(),
             pins: &pins,
@@ -122,7 +125,7 @@ impl Reconciler {
         let steering = &self.failover.steering;
         let compiled =
             self.compiler.compile_postponing(&inputs, &|service, cluster| steering.is_idle_reserve(service, cluster));
-        Compiled { partial: self.remote_clusters.is_none(), ..compiled }
+        Compiled { partial: self.federation.remote_clusters.is_none(), ..compiled }
     }
 
     /// Publishes the statements of this cluster, with its operations and rollouts, if any differs.
@@ -139,8 +142,8 @@ impl Reconciler {
         self.failover.single_active.add_to(&mut annex);
         annex.fencing_policies = self.compiler.fencing_policies();
         annex.inherited = self.bequeathed_policies();
-        if self.outputs.contents.borrow().as_deref() != Some(&contents) || **self.link.annex.borrow() != annex {
-            self.link.annex.send_replace(Arc::new(annex));
+        if self.outputs.contents.borrow().as_deref() != Some(&contents) || **self.outputs.annex.borrow() != annex {
+            self.outputs.annex.send_replace(Arc::new(annex));
             self.outputs.contents.send_replace(Some(Arc::new(contents)));
         }
     }
@@ -182,8 +185,8 @@ impl Reconciler {
     pub(super) fn publish_snapshot(&self) {
         let snapshot = self.snapshot_cache.snapshot();
         self.metrics.resources.set(i64::try_from(snapshot.len()).unwrap_or(i64::MAX));
-        if self.address_indexes_saved && self.may_publish() && snapshot.get("mesh").is_some() {
-            if snapshot.partial && self.outputs.snapshots.borrow().is_none() {
+        if self.addresses.is_saved() && self.may_publish() && snapshot.get("mesh").is_some() {
+            if snapshot.partial && !self.outputs.has_snapshot() {
                 tracing::warn!("no statements of other clusters yet; proxies and gateways keep what they know of them");
             }
             self.outputs.snapshots.send_replace(Some(Arc::new(snapshot.clone())));

@@ -14,10 +14,7 @@ use isthmus_config::compile::{
     finding_list::{part_of_file, replace_files},
     ingress::gateway_api::status::SharedStatuses,
 };
-use isthmus_config::{
-    readiness::{AcceptedLosses, Configuration},
-    resource::Body,
-};
+use isthmus_config::readiness::{AcceptedLosses, Configuration};
 use isthmus_mesh::{
     model::{Resource, Service, internal::InboundPools},
     name::{ClusterName, ServiceName},
@@ -25,6 +22,9 @@ use isthmus_mesh::{
 };
 
 use super::{LocalSettings, node_pods::NodePods};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::compiler::failover_policy_names;
 use crate::{
     health::HealthRecord,
     objects::{Diagnostic, SourceSnapshot, diagnostic_from_finding},
@@ -77,16 +77,6 @@ impl Compiled {
         let with_address = assigned.len().saturating_sub(gone_since_ms.len());
         with_address < self.failover_by_service.len()
             && self.address_indexes.next_reuse_ms().is_some_and(|at| at <= unix_ms)
-    }
-
-    /// Returns the services that have endpoints in this cluster.
-    #[must_use]
-    pub fn services_with_local_endpoints(&self) -> BTreeSet<&ServiceName> {
-        let local = self.resources.with_prefix("endpoints/").filter_map(|(_, resource)| match resource.as_ref() {
-            Resource::Endpoints(endpoints) if !endpoints.local.is_empty() => Some(&endpoints.service),
-            _ => None,
-        });
-        local.collect()
     }
 }
 
@@ -162,11 +152,6 @@ impl Compiler {
         self.compilation.fencing_policies()
     }
 
-    /// Compiles new inputs.
-    pub fn compile(&mut self, inputs: &CompileInputs<'_>) -> Compiled {
-        self.compile_postponing(inputs, &|_, _| false)
-    }
-
     /// Returns true if a change that [`Self::compile_postponing`] has left out has to be compiled now.
     #[must_use]
     pub fn is_postponed_due(&self, now_ms: u64, is_idle: IsIdle<'_>) -> bool {
@@ -239,11 +224,4 @@ fn remote_inputs(
         (name.clone(), input)
     };
     remote_clusters.memberships.iter().map(to_input).collect()
-}
-
-/// Returns `namespace/name` of each local FailoverPolicy.
-pub fn failover_policy_names(sources: &SourceSnapshot) -> impl Iterator<Item = String> {
-    let objects = sources.objects.values().flat_map(|objects| objects.iter());
-    let policies = objects.filter(|object| matches!(object.body, Body::FailoverPolicy(_)));
-    policies.map(|object| format!("{}/{}", object.metadata.namespace, object.metadata.name))
 }

@@ -1,12 +1,42 @@
-//! Handles each input of the reconciler.
+//! Handles each message of the reconciler.
 
 use crate::{api::LargeTable, clients::Role, health::Via, reconciler::Input, registry::RegisteredWorkload};
 
-use super::Reconciler;
+use super::{Message, Reconciler, unix_ms};
 
 impl Reconciler {
-    /// Handles an input from the queue.
-    pub(super) fn handle(&mut self, input: Input) {
+    /// Handles a message from the queue. A response fails only if its request was abandoned.
+    pub(super) fn handle(&mut self, message: Message) {
+        match message {
+            Message::Input(input) => self.handle_input(input),
+            Message::PeerIngresses(peers) => self.ingresses.set_peers(peers),
+            Message::IngressAddresses(addresses) => self.ingresses.set_addresses(addresses),
+            Message::DnsProblem(problem) => self.observed.dns_problem = problem,
+            Message::RotatedMembers(members) => {
+                // A version that an earlier key has signed must not outrank later heartbeats.
+                for cluster in self.federation.set_rotated_members(members) {
+                    self.health.reset_version(&cluster);
+                }
+            }
+            Message::OwnCard(inherited) => self.receive_own_card(inherited),
+            Message::PeerCalls(calls) => self.call_store.memory.merge(calls, unix_ms()),
+            Message::StoredActiveClusters(response) => self.receive_active_clusters(response),
+            Message::StoredInheritance(response) => self.receive_inheritance(response),
+            Message::StartOperation { request, group, reply } => {
+                let started = self.start_operation(request, group);
+                self.respond_when_saved(reply, started);
+            }
+            Message::ClaimSwitchover(request, reply) => _ = reply.send(self.claim_switchover(&request)),
+            Message::SwitchOver(step, reply) => _ = reply.send(self.switch_over(step)),
+            Message::EndSingleActive(request, reply) => _ = reply.send(self.end_single_active(request)),
+            Message::ListSwitchovers(reply) => _ = reply.send(self.failover.single_active.states()),
+            Message::ListFailover(reply) => _ = reply.send(self.whole_failover_rows()),
+            Message::ListCalls(reply) => _ = reply.send(self.call_store.memory.to_saved()),
+            Message::ReadRehearsalInputs(reply) => _ = reply.send(self.rehearsal_inputs()),
+        }
+    }
+
+    fn handle_input(&mut self, input: Input) {
         match input {
             Input::Sources(sources) => {
                 let topologies = self.topology().zip(sources.topology.as_deref());
@@ -14,36 +44,36 @@ impl Reconciler {
                 self.sources = Some(sources);
                 // The settings list all nodes, which a change of a pod should not copy.
                 if has_same_settings {
-                    self.schedule_compile();
+                    self.schedule.request();
                 } else {
                     self.refresh_settings();
                 }
             }
             Input::ResolvedAddresses(resolved) => {
-                self.resolved_addresses = resolved;
+                self.settings.resolved = resolved;
                 self.refresh_settings();
             }
             Input::CaRoots(roots) => {
-                self.configured.roots = roots;
+                self.settings.configured.roots = roots;
                 self.refresh_settings();
             }
             Input::RevocationLists(lists) => {
-                self.configured.revocation_lists = lists;
+                self.settings.configured.revocation_lists = lists;
                 self.refresh_settings();
             }
             Input::IstioRoots(roots) => {
-                if let Some(istio) = &mut self.configured.istio {
+                if let Some(istio) = &mut self.settings.configured.istio {
                     istio.roots = Some(roots);
                 }
                 self.refresh_settings();
             }
             Input::RemoteClusters(remote_clusters) => {
-                if !self.remote_clusters.as_ref().is_some_and(|known| known.is_same(&remote_clusters)) {
+                if !self.federation.remote_clusters.as_ref().is_some_and(|known| known.is_same(&remote_clusters)) {
                     self.reset_rekeyed_clusters(&remote_clusters);
                     self.inherit_operations(&remote_clusters);
-                    self.remote_clusters = Some(remote_clusters);
+                    self.federation.remote_clusters = Some(remote_clusters);
                     self.refresh_operations();
-                    self.schedule_compile();
+                    self.schedule.request();
                 }
             }
             Input::OwnStatements(published, reply) => {
@@ -52,21 +82,21 @@ impl Reconciler {
             }
             Input::Heartbeat(heartbeat) => self.handle_heartbeat(&heartbeat, Via::Member),
             Input::FederationStatus(status) => {
-                if status.expelled != self.federation_status.expelled || status.voters != self.federation_status.voters
+                if status.expelled != self.federation.status.expelled || status.voters != self.federation.status.voters
                 {
                     self.review_single_active();
                 }
-                self.federation_status = status;
-                self.is_watching = true;
-                self.update_committed();
+                self.federation.status = status;
+                self.federation.is_watching = true;
+                self.federation.mark_committed(&mut self.failover.operations);
             }
-            Input::WatchClosed => self.is_watching = false,
+            Input::WatchClosed => self.federation.is_watching = false,
             Input::PublisherStatus(status) => {
-                if status.active != self.publisher_status.active {
+                if status.active != self.federation.publisher.active {
                     self.review_single_active();
                 }
-                self.publisher_status = status;
-                self.update_committed();
+                self.federation.publisher = status;
+                self.federation.mark_committed(&mut self.failover.operations);
                 self.send_active_state();
             }
             Input::PeerState(state) => self.load_peer_state(state),
@@ -81,10 +111,6 @@ impl Reconciler {
             }
             Input::ListTables(large, reply) => drop(reply.send(self.rows(large.as_slice()))),
             Input::Observe(reply) => drop(reply.send(self.observe())),
-            Input::StartOperation(request, reply) => {
-                let started = self.start_operation(request, None);
-                self.respond_when_saved(reply, started);
-            }
             Input::CancelOperation(name, request, reply) => {
                 let cancelled = self.cancel_operation(&name, request);
                 self.respond_when_saved(reply, cancelled);
@@ -94,19 +120,7 @@ impl Reconciler {
                 let skipped = self.skip_in_rollouts(&request);
                 self.respond_when_saved(reply, skipped);
             }
-            Input::RecordStore(requests) => self.attach_record_store(requests),
-            Input::StoredRecords(response) => self.receive_active_clusters(response.into()),
-            Input::ListSwitchovers(reply) => {
-                let _ = reply.send(self.switchovers().into_iter().map(|state| state.row).collect());
-            }
-            Input::SwitchOver(request, reply) => {
-                let record = self.switch_over(request.into()).map(|decision| decision.record);
-                self.respond_when_saved(reply, record);
-            }
-            Input::AwaitCommit(name, reply) => {
-                self.commit_waiters.push((name, reply));
-                self.update_committed();
-            }
+            Input::AwaitCommit(name, reply) => self.federation.await_commit(name, reply, &mut self.failover.operations),
             Input::Simulate(scenario, reply) => {
                 let _ = reply.send(self.simulate(&scenario));
             }
@@ -142,6 +156,7 @@ impl Reconciler {
             }
             Input::Report { stream, role, report } => self.handle_report(stream, role, report),
             Input::ClientDisconnected { stream } => self.client_disconnected(stream),
+            // Only programs of earlier releases send the other inputs, and `compat` turns those into messages.
             _ => {}
         }
     }
@@ -152,8 +167,8 @@ impl Reconciler {
         self.clients.set_registration(stream, &zone, result.clone().err());
         match result {
             // The first compilation waits for the sidecars.
-            Ok(changes_endpoint) if changes_endpoint || self.outputs.snapshots.borrow().is_none() => {
-                self.schedule_compile();
+            Ok(changes_endpoint) if changes_endpoint || !self.outputs.has_snapshot() => {
+                self.schedule.request();
             }
             Ok(_) => {}
             Err(_) => self.metrics.registrations_refused.inc(),
@@ -166,14 +181,14 @@ impl Reconciler {
         // A stream has no client once its node proxy has opened a newer one for the pod.
         let Some(id) = self.clients.set_left(stream).and_then(|name| name.parse().ok()) else { return };
         if self.registry.unregister(stream, &id, now) {
-            self.schedule_compile();
+            self.schedule.request();
         }
     }
 
     fn forget_proxy(&mut self, name: &str) {
         self.clients.forget_proxy(name);
         if self.registry.forget(name) {
-            self.schedule_compile();
+            self.schedule.request();
         }
     }
 
@@ -181,7 +196,7 @@ impl Reconciler {
         let now = self.now_ms();
         self.metrics.clients.dec();
         if self.registry.disconnected(stream, now) {
-            self.schedule_compile();
+            self.schedule.request();
         }
         self.clients.disconnect(stream, now);
         self.call_store.memory.disconnect(stream);

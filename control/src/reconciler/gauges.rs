@@ -7,7 +7,7 @@ use isthmus_mesh::{
     statement::Content,
 };
 use isthmus_runtime::metrics::{Format, Gauges, Pending, Pieces, Source, pieces};
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::Mutex;
 
 use super::{Handle, Input, Reconciler, steering::health_label};
 use crate::metrics::catalog;
@@ -45,9 +45,7 @@ impl GaugeSource {
     async fn read(&self) -> Option<Gauges> {
         let mut last = self.last.lock().await;
         if last.as_ref().is_none_or(|(at, _)| at.elapsed() > MAX_AGE) {
-            let (reply, response) = oneshot::channel();
-            self.reconciler.send_local(Input::ReadGauges(reply)).await;
-            let gauges = response.await.ok()?;
+            let gauges = self.reconciler.ask(Input::ReadGauges).await?;
             *last = Some((Instant::now(), gauges));
         }
         last.as_ref().map(|(_, gauges)| gauges.clone())
@@ -78,7 +76,7 @@ impl Reconciler {
     }
 
     fn add_cluster_gauges(&self, gauges: &mut Gauges) {
-        for cluster in self.observed.offline() {
+        for cluster in &self.outputs.findings.borrow().offline {
             gauges.set(&catalog::CLUSTER_OFFLINE, &[cluster.as_str()], 1.0);
         }
         // A cluster without gateways and without a path is a witness, which serves no requests.

@@ -1,4 +1,4 @@
-//! The handle by which other tasks use the reconciler: inputs in, snapshots out.
+//! The handle by which other tasks use the reconciler: messages in, results out.
 
 use std::{
     sync::{
@@ -17,14 +17,16 @@ use isthmus_mesh::{
 };
 use isthmus_wire::{buckets, federation::SignedStatement, feed::Resource as WireResource};
 use prost::Message as _;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
-use super::{EventHub, Input, Observation, Reconciler, ReplicaState, snapshot_cache::Snapshot};
+use super::{
+    EventHub, Input, Observation, ReplicaState,
+    message::{Message, Queue},
+    outputs::Subscriptions,
+    snapshot_cache::Snapshot,
+};
 use crate::{
-    api::{
-        CancelRequest, Cancelled, LargeTable, Rows, Scenario, ServiceForecast, SkipRequest, Skipped, StartRequest,
-        Started,
-    },
+    api::{CancelRequest, Cancelled, LargeTable, Rows, Scenario, ServiceForecast, SkipRequest, Skipped},
     registry::RegisteredWorkload,
     tracers::Tracers,
 };
@@ -32,56 +34,45 @@ use crate::{
 /// The error of a request to a reconciler that has stopped.
 pub(super) const STOPPING: &str = "this control plane is stopping";
 
-/// A function that runs in the reconciler's task. Unlike a variant of [`Input`], it is no public interface.
-pub(super) type Call = Box<dyn FnOnce(&mut Reconciler) + Send>;
-
-/// The channels that only this crate uses.
-#[derive(Clone)]
-pub(super) struct Link {
-    pub(super) calls: mpsc::Sender<Call>,
-    /// The annex that belongs to the latest contents, whose channel announces its changes.
-    pub(super) annex: watch::Sender<Arc<Annex>>,
-}
-
 /// A handle to the reconciler. Clones are cheap.
 #[derive(Clone)]
 pub struct Handle {
-    inputs: mpsc::Sender<Input>,
-    snapshots: watch::Receiver<Option<Arc<Snapshot>>>,
+    pub(super) queue: Arc<dyn Queue>,
+    pub(super) outputs: Arc<Subscriptions>,
     heartbeat: watch::Sender<Option<WireResource>>,
     next_stream_id: Arc<AtomicU64>,
     events: Arc<EventHub>,
     tracers: Arc<Tracers>,
-    link: Option<Link>,
 }
 
 impl Handle {
-    /// Creates a handle from the channels of the reconciler.
-    #[must_use]
-    pub fn new(inputs: mpsc::Sender<Input>, snapshots: watch::Receiver<Option<Arc<Snapshot>>>) -> Self {
-        let (heartbeat, events, tracers) = Default::default();
-        Self { inputs, snapshots, heartbeat, next_stream_id: Arc::new(AtomicU64::new(1)), events, tracers, link: None }
+    pub(crate) fn between(queue: impl Queue + 'static, outputs: Subscriptions) -> Self {
+        Self {
+            queue: Arc::new(queue),
+            outputs: Arc::new(outputs),
+            heartbeat: watch::Sender::default(),
+            next_stream_id: Arc::new(AtomicU64::new(1)),
+            events: Arc::default(),
+            tracers: Arc::default(),
+        }
     }
 
-    /// Lets the handle call a reconciler, and read its annex.
-    pub(crate) fn linked_to(self, reconciler: &Reconciler) -> Self {
-        Self { link: Some(reconciler.link.clone()), ..self }
+    /// Sends a message to the local reconciler. Waits while the queue is full.
+    pub(crate) async fn tell(&self, message: Message) {
+        self.queue.push(message).await;
     }
 
-    /// Runs a function in the reconciler's task; `None` if the reconciler has stopped.
-    pub(crate) async fn call<T: Send + 'static>(
-        &self,
-        function: impl FnOnce(&mut Reconciler) -> T + Send + 'static,
-    ) -> Option<T> {
+    /// Sends a request, and waits for the response; `None` if the reconciler has stopped.
+    pub(crate) async fn ask<T, M: Into<Message>>(&self, request: impl FnOnce(oneshot::Sender<T>) -> M) -> Option<T> {
         let (reply, response) = oneshot::channel();
-        let call: Call = Box::new(move |reconciler| drop(reply.send(function(reconciler))));
-        self.link.as_ref()?.calls.send(call).await.ok()?;
+        let message = request(reply).into();
+        self.tell(message).await;
         response.await.ok()
     }
 
     /// Returns the annex of this cluster's card, unless it is empty.
     pub(crate) fn annex(&self) -> Option<Arc<Annex>> {
-        let annex = Arc::clone(&self.link.as_ref()?.annex.borrow());
+        let annex = Arc::clone(&self.outputs.annex.borrow());
         (*annex != Annex::default()).then_some(annex)
     }
 
@@ -97,7 +88,7 @@ impl Handle {
     pub async fn send_local(&self, input: Input) {
         match input {
             Input::LocalHeartbeat(heartbeat) => self.set_heartbeat(&heartbeat),
-            input => drop(self.inputs.send(input).await),
+            input => self.tell(input.into()).await,
         }
     }
 
@@ -134,15 +125,13 @@ impl Handle {
 
     /// Returns the state of this replica; `None` if the reconciler has stopped.
     pub async fn replica_state(&self) -> Option<ReplicaState> {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::ExportState(reply)).await;
-        response.await.ok()
+        self.ask(Input::ExportState).await
     }
 
     /// Returns the current snapshot and its changes; `None` until the first compilation.
     #[must_use]
     pub fn snapshots(&self) -> watch::Receiver<Option<Arc<Snapshot>>> {
-        let mut snapshots = self.snapshots.clone();
+        let mut snapshots = self.outputs.snapshots.clone();
         snapshots.mark_changed();
         snapshots
     }
@@ -158,9 +147,8 @@ impl Handle {
     /// # Errors
     /// Returns the reason if the registration is rejected.
     pub async fn register(&self, stream: u64, workload: RegisteredWorkload) -> Result<(), String> {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::Register { stream, workload: Box::new(workload.clone()), reply }).await;
-        let result = response.await.unwrap_or_else(|_| Err(STOPPING.into()));
+        let register = |reply| Input::Register { stream, workload: Box::new(workload.clone()), reply };
+        let result = self.ask(register).await.unwrap_or_else(|| Err(STOPPING.into()));
         self.events.record_registration(stream, &workload, result.as_ref().err().map(String::as_str));
         result
     }
@@ -168,19 +156,7 @@ impl Handle {
     /// Hands over what the federation holds under this cluster's name, and waits until the contents to publish include
     /// it. Returns false if the reconciler has stopped.
     pub async fn adopt(&self, published: Vec<Content>) -> bool {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::OwnStatements(published, reply)).await;
-        response.await.is_ok()
-    }
-
-    /// Starts an operation.
-    ///
-    /// # Errors
-    /// Returns the reason if it is invalid, or if this replica is not active.
-    pub async fn start_operation(&self, request: StartRequest) -> Result<Started, String> {
-        let (reply, response) = oneshot::channel();
-        self.send(Input::StartOperation(request, reply)).await;
-        response.await.unwrap_or_else(|_| Err(STOPPING.into()))
+        self.ask(|reply| Input::OwnStatements(published, reply)).await.is_some()
     }
 
     /// Cancels an operation that was started in this cluster, or in the origin that the request names.
@@ -188,31 +164,24 @@ impl Handle {
     /// # Errors
     /// Returns an error if none of this name is in force here. It names the cluster that has one.
     pub async fn cancel_operation(&self, name: String, request: CancelRequest) -> Result<Cancelled, String> {
-        let (reply, response) = oneshot::channel();
-        self.send(Input::CancelOperation(name, request, reply)).await;
-        response.await.unwrap_or_else(|_| Err(STOPPING.into()))
+        self.ask(|reply| Input::CancelOperation(name, request, reply)).await.unwrap_or_else(|| Err(STOPPING.into()))
     }
 
     /// Waits until the local operation of this name, or its end, is in the federation's log. Returns false after
     /// `timeout`.
     pub async fn wait_committed(&self, name: String, timeout: Duration) -> bool {
-        let (reply, response) = oneshot::channel();
-        self.send(Input::AwaitCommit(name, reply)).await;
-        matches!(tokio::time::timeout(timeout, response).await, Ok(Ok(())))
+        let committed = self.ask(|reply| Input::AwaitCommit(name, reply));
+        matches!(tokio::time::timeout(timeout, committed).await, Ok(Some(())))
     }
 
     /// Returns the clusters whose policies and operations apply to this one; none if the reconciler has stopped.
     pub async fn operators(&self) -> Vec<ClusterName> {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::ListOperators(reply)).await;
-        response.await.unwrap_or_default()
+        self.ask(Input::ListOperators).await.unwrap_or_default()
     }
 
     /// Returns the rollouts of all services; `None` if the reconciler has stopped.
     pub async fn rollouts(&self) -> Option<Vec<Arc<ServiceReport>>> {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::ListRollouts(reply)).await;
-        response.await.ok()
+        self.ask(Input::ListRollouts).await
     }
 
     /// Lets the rollouts that wait for a cluster go on, or takes that back.
@@ -220,36 +189,21 @@ impl Handle {
     /// # Errors
     /// Returns the reason if the request is invalid, or if this replica is not active.
     pub async fn skip_in_rollouts(&self, request: SkipRequest) -> Result<Vec<Skipped>, String> {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::SkipInRollouts(request, reply)).await;
-        response.await.unwrap_or_else(|_| Err(STOPPING.into()))
+        self.ask(|reply| Input::SkipInRollouts(request, reply)).await.unwrap_or_else(|| Err(STOPPING.into()))
     }
 
     /// Predicts the traffic of each service; `None` if the reconciler has stopped.
     pub async fn simulate(&self, scenario: Scenario) -> Option<Vec<ServiceForecast>> {
-        let (reply, response) = oneshot::channel();
-        self.send(Input::Simulate(scenario, reply)).await;
-        response.await.ok()
+        self.ask(|reply| Input::Simulate(scenario, reply)).await
     }
 
     /// Returns what is new for the dashboard; `None` before the first compilation, or if the reconciler has stopped.
     pub async fn observe(&self) -> Option<Observation> {
-        let (reply, response) = oneshot::channel();
-        self.send_local(Input::Observe(reply)).await;
-        response.await.ok()?
+        self.ask(Input::Observe).await?
     }
 
-    /// Returns the rows of `/api/*`; `None` if the reconciler has stopped.
-    pub async fn rows(&self) -> Option<Rows> {
-        let (reply, response) = oneshot::channel();
-        self.send(Input::ListRows(reply)).await;
-        response.await.ok()
-    }
-
-    /// Does the same, but leaves the large tables empty, except this one.
+    /// Returns the small tables of `/api/*`, and at most one large table; `None` if the reconciler has stopped.
     pub async fn tables(&self, large: Option<LargeTable>) -> Option<Rows> {
-        let (reply, response) = oneshot::channel();
-        self.send(Input::ListTables(large, reply)).await;
-        response.await.ok()
+        self.ask(|reply| Input::ListTables(large, reply)).await
     }
 }

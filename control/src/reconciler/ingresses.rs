@@ -1,197 +1,151 @@
-//! The public hosts of all clusters: those of this cluster from the reports of its ingresses, and those of the others from
-//! their summaries, which need no quorum. They decide what a drain withdraws from outside load balancers.
+//! Where visitors go: what a drain withdraws from outside load balancers, and what the name servers of the public zone answer.
+//! Both rest on the reports of the local ingresses and on the summaries of the other clusters, so they need no quorum.
 
+mod local_hosts;
+mod mesh_view;
+mod public_dns;
 mod reports;
+mod share;
+mod unknown_groups;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_config::readiness::AcceptedLosses;
+use isthmus_config::compile::Resources;
 use isthmus_dashboard::{
     ingress::{Alternative, withdrawal},
-    summary::Part,
+    summary::internal::IngressParts,
 };
 use isthmus_mesh::{
-    failover::operators,
-    model::{
-        ClusterHealth, Drained, Resource,
-        ingress::{SHARED_NAMESPACES, Settings, is_own_ingress},
-    },
+    model::{Drained, internal},
     name::ClusterName,
-    public_dns::Health,
+    public_dns::{Settings, Steering, Target},
     public_host::PublicHosts,
     request::ingress::Withdrawal,
     statement::operation::Action,
 };
 use isthmus_wire::feed::Report;
 
-use self::reports::{Proxy, Reports};
-use super::{Reconciler, unix_ms};
-use crate::clients::Role;
+use self::{
+    local_hosts::{LocalHosts, has_gateway_under},
+    mesh_view::{is_alive, withdraws},
+    public_dns::PublicDns,
+    unknown_groups::UnknownGroups,
+};
+pub(super) use self::{
+    local_hosts::{LocalInputs, Sender},
+    mesh_view::MeshView,
+};
+use super::snapshot_cache::Snapshot;
+use crate::remote_clusters::RemoteClusters;
 
-/// An ingress reports within this time after its own start or that of control, unless it is of an older release.
-const FIRST_REPORT_MS: u64 = 10_000;
 /// The hosts that a warning names.
 const MAX_NAMED: usize = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct Ingresses {
-    reports: Reports,
-    /// The streams of the built-in ingress that have brought no report, each with the time at which it was first seen.
-    silent_since_ms: BTreeMap<u64, u64>,
-    /// What `local` was made of, besides the reports.
-    circumstances: Option<Circumstances>,
-    local: PublicHosts,
-    /// The hosts in the last summary of each cluster.
-    published: BTreeMap<ClusterName, Part<PublicHosts>>,
+    local: LocalHosts,
+    /// What this cluster tells the other clusters.
+    published: IngressParts,
+    /// What the last summary of each other cluster says.
+    peers: BTreeMap<ClusterName, IngressParts>,
+    /// `None`: this cluster serves no zone.
+    zone: Option<PublicDns>,
+    unknown_groups: UnknownGroups,
     /// The last decision on the drain of this cluster, with the clusters that it was made for.
     decided: Option<(Vec<Alternative>, Option<Withdrawal>)>,
 }
 
 impl Ingresses {
-    /// Returns what the name servers of this cluster find. `None`: no ingress is one.
-    pub(super) fn name_health(&self) -> Option<Health> {
-        self.reports.name_health()
+    /// With a `zone`, the ingresses of this cluster are its name servers.
+    pub(super) fn new(zone: Option<Settings>) -> Self {
+        Self { zone: zone.map(PublicDns::new), ..Self::default() }
     }
 
-    pub(super) fn published_hosts(&self, cluster: &ClusterName) -> Option<Part<PublicHosts>> {
-        self.published.get(cluster).cloned()
+    pub(super) fn set_peers(&mut self, peers: BTreeMap<ClusterName, IngressParts>) {
+        self.peers = peers;
     }
-}
 
-#[derive(Debug, PartialEq)]
-struct Circumstances {
-    has_older_ingress: bool,
-    awaits_report: bool,
-    accepted: AcceptedLosses,
-}
-
-impl Reconciler {
-    /// Records the hosts in a report. They count only from a proxy that may serve Gateways.
-    pub(super) fn record_public_hosts(&mut self, stream: u64, report: &Report) {
-        let json = &report.public_hosts;
-        let client = self.clients.by_stream(stream).filter(|client| !json.is_empty() && client.role == Role::Proxy);
-        let Some(client) = client.cloned() else { return };
-        let namespace = client.identity.namespace();
-        if SHARED_NAMESPACES.contains(&namespace) || self.has_gateway_under(&format!("ingress/{namespace}/")) {
-            // A tenant's ingress must not decide whether other clusters name this one.
-            let is_built_in = is_own_ingress(&self.ingress_settings(), &client.identity);
-            let proxy = Proxy { ingress: self.observed.caller_name(&client), name: client.name };
-            let now_ms = self.now_ms();
-            self.ingresses.reports.record(proxy.clone(), stream, json, now_ms);
-            self.ingresses.reports.record_names(&proxy, if is_built_in { &report.public_names } else { &[] });
+    /// Takes the addresses of the ingress's load balancer.
+    pub(super) fn set_addresses(&mut self, addresses: Option<Target>) {
+        if let Some(zone) = &mut self.zone {
+            zone.load_balancer = addresses;
         }
     }
 
-    fn ingress_settings(&self) -> Settings {
-        match self.compiled.resources.get(Settings::KEY).map(AsRef::as_ref) {
-            Some(Resource::IngressSettings(settings)) => *settings,
-            _ => Settings::default(),
+    /// Records the hosts and the names in the report of a proxy.
+    pub(super) fn record(&mut self, sender: Sender<'_>, report: &Report, resources: &Resources, now_ms: u64) {
+        self.local.record(sender, report, resources, now_ms);
+    }
+
+    /// Sums up the reports. Returns what this cluster tells the other clusters.
+    pub(super) fn refresh(&mut self, inputs: LocalInputs<'_>) -> IngressParts {
+        if let Some(hosts) = self.local.refresh(inputs) {
+            self.published.hosts = hosts;
+            self.decided = None;
         }
+        if let Some(zone) = &self.zone {
+            let report = zone.next_report(self.local.name_health(), &self.published.zone, &self.peers);
+            self.published.zone.set(report);
+        }
+        self.published.clone()
     }
 
-    pub(super) fn has_gateway_under(&self, prefix: &str) -> bool {
-        self.compiled.resources.with_prefix(prefix).any(|(key, _)| &**key != Settings::KEY)
+    /// Returns what the ingresses answer by. It is decided again at each tick, so a dead cluster soon ceases to be named.
+    pub(super) fn steering(&mut self, mesh: &MeshView<'_>, snapshot: &Snapshot) -> Option<Steering> {
+        let zone = self.zone.as_mut()?;
+        let peers = zone.peers(&self.peers, mesh, snapshot);
+        zone.steer(self.local.name_health(), &self.published.hosts, peers, mesh)
     }
 
-    /// Takes the hosts that clusters have published, and returns those of this cluster if they may have changed.
-    pub(crate) fn exchange_public_hosts(
+    /// Returns the imported groups that the ingresses have to probe. `None`: no imported group is unknown.
+    pub(super) fn unknown_groups(
         &mut self,
-        published: BTreeMap<ClusterName, Part<PublicHosts>>,
-    ) -> Option<PublicHosts> {
-        let now_ms = self.now_ms();
-        let is_connected = |stream| self.clients.by_stream(stream).is_some_and(|client| client.connected);
-        let has_changed = self.ingresses.reports.expire(now_ms, is_connected);
-        let circumstances = self.ingress_circumstances();
-        let ingresses = &mut self.ingresses;
-        ingresses.published = published;
-        if !has_changed && ingresses.circumstances.as_ref() == Some(&circumstances) {
-            return None;
+        remote_clusters: Option<&RemoteClusters>,
+        resources: &Resources,
+    ) -> Option<internal::UnknownGroups> {
+        match remote_clusters.filter(|_| has_gateway_under(resources, "ingress/")) {
+            Some(remote_clusters) => self.unknown_groups.follow(&remote_clusters.contents),
+            None => self.unknown_groups = UnknownGroups::default(),
         }
-        let mut local = ingresses.reports.sum(unix_ms());
-        local.has_ingress |= circumstances.has_older_ingress;
-        local.is_complete &= !circumstances.has_older_ingress && !circumstances.awaits_report;
-        for host in &mut local.hosts {
-            let reasons: Option<Vec<_>> =
-                host.routes.iter().map(|route| circumstances.accepted.of_route(route)).collect();
-            host.accepted = reasons.into_iter().flatten().next().map(str::to_owned);
-            host.routes.truncate(1);
-            for rule in &mut host.rules {
-                rule.accepted = circumstances.accepted.of_route(&rule.origin).map(str::to_owned);
-            }
-        }
-        ingresses.local = local.clone();
-        ingresses.circumstances = Some(circumstances);
-        ingresses.decided = None;
-        Some(local)
-    }
-
-    fn ingress_circumstances(&mut self) -> Circumstances {
-        let now_ms = self.now_ms();
-        let has_gateway = self.has_gateway_under("ingress/");
-        let reporting = self.ingresses.reports.streams();
-        let settings = self.ingress_settings();
-        let silent = self.clients.connected().take_while(|_| has_gateway);
-        let silent = silent
-            .filter(|(stream, client)| is_own_ingress(&settings, &client.identity) && !reporting.contains(stream));
-        let since_ms = &mut self.ingresses.silent_since_ms;
-        *since_ms = silent.map(|(stream, _)| (stream, since_ms.get(&stream).copied().unwrap_or(now_ms))).collect();
-        Circumstances {
-            has_older_ingress: since_ms.values().any(|since_ms| now_ms.saturating_sub(*since_ms) >= FIRST_REPORT_MS),
-            awaits_report: has_gateway && reporting.is_empty() && (now_ms < FIRST_REPORT_MS || !since_ms.is_empty()),
-            accepted: self.compiler.accepted_losses(),
-        }
+        let groups: BTreeSet<_> = self.unknown_groups.imported(resources).cloned().collect();
+        (!groups.is_empty()).then_some(internal::UnknownGroups { groups })
     }
 
     /// Returns what the local ingresses tell outside load balancers. It is decided again at each tick, so a drained
     /// ingress comes back when the last other ingress fails.
-    pub(super) fn drain_of_ingresses(&mut self) -> (Drained, Withdrawal) {
-        let mut drained = self.failover.operations.drained(self.timestamps().now);
-        let last = self.ingresses.decided.take();
+    pub(super) fn drain(&mut self, mesh: &MeshView<'_>) -> (Drained, Withdrawal) {
+        let mut drained = mesh.operations.drained(mesh.now);
+        let last = self.decided.take();
         if drained.cluster.is_none() {
             return (drained, Withdrawal::default());
         }
-        let others = self.alternatives_to(&self.settings.cluster);
+        let others = self.alternatives_to(mesh.local_cluster, mesh);
         let decision = match last {
             Some((known, decision)) if known == others => decision,
-            _ => withdrawal(&self.ingresses.local, &others),
+            _ => withdrawal(self.local.all(), &others),
         };
         drained.cluster.take_if(|_| decision.is_none());
-        self.ingresses.decided = Some((others, decision.clone()));
+        self.decided = Some((others, decision.clone()));
         (drained, decision.unwrap_or_default())
     }
 
-    fn alternatives_to(&self, cluster: &ClusterName) -> Vec<Alternative> {
-        let draining = self.draining_clusters();
-        let liveness = self.health.liveness(self.now_ms());
-        let is_alive = |name: &ClusterName| match liveness.get(name) {
-            Some(health) => !matches!(health, ClusterHealth::Down | ClusterHealth::Unknown),
-            None => *name == self.settings.cluster,
+    fn alternatives_to(&self, cluster: &ClusterName, mesh: &MeshView<'_>) -> Vec<Alternative> {
+        let draining = mesh.draining_clusters();
+        let liveness = mesh.liveness();
+        let is_available = |name: &ClusterName| {
+            liveness.get(name).map_or(name == mesh.local_cluster, is_alive) && !draining.contains(name)
         };
-        let others = self.ingresses.published.iter().filter(|(name, _)| *name != cluster);
-        others
-            .map(|(name, hosts)| Alternative::new(hosts.clone(), is_alive(name) && !draining.contains(name)))
-            .collect()
-    }
-
-    /// Returns the clusters that obey a drain or a drill of themselves, wherever it was started. A gradual drain counts
-    /// from its start, so that load balancers have another ingress back before it ends.
-    pub(super) fn draining_clusters(&self) -> BTreeSet<&ClusterName> {
-        let remote = self.remote_clusters.clone().unwrap_or_default();
-        let obeyed = self.failover.operations.list(self.timestamps().now).filter(|active| {
-            let action = &active.operation.action;
-            if *action.cluster() == self.settings.cluster {
-                return active.applies_here;
-            }
-            operators::is_authorized(action, active.origin, &remote.operators_of(action.cluster()))
-        });
-        obeyed.map(|active| &active.operation.action).filter(|action| withdraws(action)).map(Action::cluster).collect()
+        let all = self.peers.iter().chain([(mesh.local_cluster, &self.published)]);
+        let others = all.filter(|(name, _)| *name != cluster);
+        others.map(|(name, parts)| Alternative::new(parts.hosts.clone(), is_available(name))).collect()
     }
 
     /// Says which visitors will keep coming to the cluster of a drain or a drill.
-    pub(super) fn last_ingress_warning(&self, action: &Action) -> Option<String> {
+    pub(super) fn last_ingress_warning(&self, action: &Action, mesh: &MeshView<'_>) -> Option<String> {
         let cluster = action.cluster();
-        let own = self.ingresses.published.get(cluster).filter(|own| own.has_ingress && withdraws(action))?;
-        let Some(withdrawn) = withdrawal(own, &self.alternatives_to(cluster)) else {
+        let parts = if cluster == mesh.local_cluster { &self.published } else { self.peers.get(cluster)? };
+        let own = Some(&parts.hosts).filter(|own| own.has_ingress && withdraws(action))?;
+        let Some(withdrawn) = withdrawal(own, &self.alternatives_to(cluster, mesh)) else {
             return Some(format!(
                 "{cluster} has the last ingress that can serve its visitors, so /healthz/serving does not report this \
                  operation to load balancers"
@@ -215,8 +169,4 @@ impl Reconciler {
             )
         })
     }
-}
-
-fn withdraws(action: &Action) -> bool {
-    matches!(action, Action::Drain { .. } | Action::Drill { .. })
 }

@@ -53,11 +53,7 @@ pub(super) struct InheritedPolicies {
 }
 
 impl Reconciler {
-    pub(crate) fn inheritance(&self) -> &Store<Inheritance> {
-        &self.inherited.store
-    }
-
-    pub(crate) fn receive_inheritance(&mut self, response: Response<Inheritance>) {
+    pub(super) fn receive_inheritance(&mut self, response: Response<Inheritance>) {
         if let Err(error) = &response.value
             && self.inherited.store.error().is_none()
         {
@@ -71,7 +67,7 @@ impl Reconciler {
                 self.inherited.loss.check(self.state_files.failover.path(), names(stored).is_empty());
                 self.inherited.inheritance.recall(stored);
             }
-            self.schedule_compile();
+            self.schedule.request();
         }
         self.inherited.store.receive(response);
         self.store_inheritance();
@@ -80,7 +76,7 @@ impl Reconciler {
     fn store_inheritance(&mut self) {
         let mut wanted = self.inherited.inheritance.clone();
         // Only on Kubernetes are there replicas, and only there has the store a limit.
-        if self.replicated {
+        if self.replication.is_replicated {
             self.inherited.unstored = wanted.truncate(MAX_CONFIG_MAP_BYTES);
         }
         if let Some(stored) = self.inherited.store.last() {
@@ -91,9 +87,9 @@ impl Reconciler {
     }
 
     /// Takes the inherited policies in the card that the federation holds of this cluster.
-    pub(crate) fn receive_own_card(&mut self, inherited: Vec<InheritedPolicy>) {
+    pub(super) fn receive_own_card(&mut self, inherited: Vec<InheritedPolicy>) {
         if !inherited.is_empty() || self.inherited.loss.awaits_card(self.started_at.elapsed()) {
-            self.schedule_compile();
+            self.schedule.request();
         }
         self.inherited.loss.receive_card(inherited);
     }
@@ -192,7 +188,7 @@ impl Reconciler {
         let own: Vec<_> = own.collect();
         let declares_operators = compiled.contents.get("operators").is_some();
         self.restore_policies(&own);
-        let in_force = match self.remote_clusters.clone() {
+        let in_force = match self.federation.remote_clusters.clone() {
             Some(remote) => {
                 let operators = self.operators_under(compiled);
                 let members = operators.iter().filter(|name| remote.memberships.contains_key(*name));
@@ -242,7 +238,7 @@ impl Reconciler {
     }
 
     fn is_administering(&self) -> bool {
-        let Some(remote) = &self.remote_clusters else { return false };
+        let Some(remote) = &self.federation.remote_clusters else { return false };
         let cluster = &self.settings.cluster;
         let is_administered = |other: &ClusterName| remote.operators_of(other).contains(cluster);
         remote.operators.contains(cluster) || remote.memberships.keys().any(is_administered)

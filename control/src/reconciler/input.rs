@@ -1,4 +1,6 @@
-//! The inputs of the reconciler.
+//! The released inputs of the reconciler, which travel as one kind of its messages.
+//!
+//! Control itself no longer sends `ListRows`, `StartOperation`, `RecordStore`, `StoredRecords`, `ListSwitchovers` and `SwitchOver`.
 
 use std::sync::Arc;
 

@@ -81,7 +81,8 @@ pub(super) struct Observed {
     /// Those at the end of the last window, so that changing counts cause no further summaries.
     open_connections: OpenConnections,
     peers: BTreeMap<ClusterName, Peer>,
-    offline: BTreeSet<ClusterName>,
+    /// What is wrong with the mesh's block in the cluster's DNS.
+    pub(super) dns_problem: Option<ReportedProblem>,
     /// The number of the next event of the history.
     next_event: u64,
 }
@@ -95,11 +96,6 @@ impl Observed {
     /// Returns the name under which the traffic lists the requests of a client.
     pub(super) fn caller_name(&self, client: &Client) -> String {
         self.catalog.name_of(client).into_owned()
-    }
-
-    /// Returns the machines that are off or asleep, and that no cluster depends on.
-    pub(super) fn offline(&self) -> impl Iterator<Item = &ClusterName> {
-        self.offline.iter()
     }
 }
 
@@ -140,7 +136,7 @@ impl Reconciler {
     }
 
     fn member_rows(&self) -> Vec<(ClusterName, ClusterRow)> {
-        let remote = self.remote_clusters.as_deref();
+        let remote = self.federation.remote_clusters.as_deref();
         let rows = remote.into_iter().flat_map(|remote| remote.memberships.keys()).filter_map(|name| {
             let Resource::Cluster(cluster) = self.resource(&format!("cluster/{name}"))? else { return None };
             Some((name.clone(), self.health.cluster_row(cluster, remote, self.now_ms())))
@@ -152,7 +148,7 @@ impl Reconciler {
         const PREFIX: &str = "failover-policy/";
         let local = self.compiled.contents.range(PREFIX.to_owned()..);
         let local = local.take_while(|(key, _)| row.is_local && key.starts_with(PREFIX)).map(|(_, content)| content);
-        let remote = self.remote_clusters.iter().filter_map(|remote| remote.contents.get(&name));
+        let remote = self.federation.remote_clusters.iter().filter_map(|remote| remote.contents.get(&name));
         let policies =
             local.chain(remote.flat_map(|contents| contents.others())).filter_map(|content| match &**content {
                 Content::FailoverPolicy(policy) => Some((**policy).clone()),
@@ -163,17 +159,12 @@ impl Reconciler {
         Member { name, region, zones, release, gateways, operators, policies }
     }
 
-    /// Returns the machines that were off or asleep at the last observation.
-    pub(crate) fn offline_machines(&self) -> BTreeSet<ClusterName> {
-        self.observed.offline.clone()
-    }
-
     fn observe_peers(&mut self, rows: &[(ClusterName, ClusterRow)], unix_ms: u64) {
         let last_peers = std::mem::take(&mut self.observed.peers);
-        self.observed.offline.clear();
+        let mut offline = BTreeSet::new();
         for (name, row) in rows.iter().filter(|(_, row)| !row.is_local) {
             let mut peer = self.peer(name, row, unix_ms).unwrap_or_else(|| {
-                self.observed.offline.insert(name.clone());
+                offline.insert(name.clone());
                 // An unknown health raises no alarm in any release.
                 let why = "it is offline; no cluster depends on it, because it has no address, no vote and no exports";
                 Peer { health: Health::Unknown, why: why.into(), ..Peer::default() }
@@ -185,12 +176,13 @@ impl Reconciler {
             peer.since_ms = last.filter(|last| last.health == peer.health).map_or(unix_ms, |last| last.since_ms);
             self.observed.peers.insert(name.clone(), peer);
         }
+        self.outputs.findings.send_modify(|findings| findings.offline = offline);
     }
 
     /// Returns `None` for a machine that is off or asleep, and that no cluster depends on.
     fn peer(&self, name: &ClusterName, row: &ClusterRow, unix_ms: u64) -> Option<Peer> {
         // A witness only votes. It has no gateways, so there is no path to it or from it.
-        let contents = self.remote_clusters.as_ref().and_then(|remote| remote.contents.get(name));
+        let contents = self.federation.remote_clusters.as_ref().and_then(|remote| remote.contents.get(name));
         let exports = contents.is_some_and(|contents| !contents.packed().is_empty());
         let is_witness = row.gateways.is_empty() && row.tunnels == 0 && !exports;
         // Two clusters without an address have a path only by transit. The diagnosis says when they need that.
@@ -233,7 +225,7 @@ impl Reconciler {
         problems.extend(self.lost_policies_problem());
         problems.extend(self.inheritance_problem());
         problems.extend(self.resource_limit_problem());
-        problems.extend(self.dns_problem.clone());
+        problems.extend(self.observed.dns_problem.clone());
         problems
     }
 

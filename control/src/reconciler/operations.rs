@@ -11,9 +11,8 @@ use isthmus_mesh::{
         operation_ends::{Cancellation, MAX_CANCELLATIONS},
     },
 };
-use tokio::sync::oneshot;
 
-use super::{Handle, Reconciler, handle::STOPPING, unix_ms};
+use super::{Reconciler, ingresses::MeshView, unix_ms};
 use crate::{
     api::{CancelRequest, Cancelled, StartRequest, Started},
     failover::{operations::honours, warnings},
@@ -22,19 +21,6 @@ use crate::{
 
 /// The author of a cancellation without one.
 const UNKNOWN_AUTHOR: &str = "an unnamed operator";
-
-impl Handle {
-    /// Does the same as [`Handle::start_operation`]. The drills of one `group` stop together.
-    pub(crate) async fn start_operation_in(&self, group: u64, request: StartRequest) -> Result<Started, String> {
-        let (reply, response) = oneshot::channel();
-        let start = move |reconciler: &mut Reconciler| {
-            let started = reconciler.start_operation(request, Some(group));
-            reconciler.respond_when_saved(reply, started);
-        };
-        self.call(start).await;
-        response.await.unwrap_or_else(|_| Err(STOPPING.into()))
-    }
-}
 
 impl Reconciler {
     /// Adopts the operations and the rollouts in statements of this cluster.
@@ -52,7 +38,7 @@ impl Reconciler {
 
     /// Continues the operations of the clusters from which this one has just taken over.
     pub(super) fn inherit_operations(&mut self, next: &RemoteClusters) {
-        let Some(previous) = &self.remote_clusters else { return };
+        let Some(previous) = &self.federation.remote_clusters else { return };
         let lost = previous.memberships.iter().filter(|(_, membership)| next.heir_of.contains(&membership.key));
         let lost: Vec<_> = lost.map(|(name, _)| name.clone()).collect();
         let now = self.timestamps().now;
@@ -89,8 +75,15 @@ impl Reconciler {
             &self.health,
         );
         warnings.extend(self.zone_drain_warnings(&operation.action));
-        warnings.extend(self.last_ingress_warning(&operation.action));
-        let (name, quorum) = (operation.name.clone(), self.has_quorum());
+        let mesh = MeshView {
+            local_cluster: &self.settings.cluster,
+            now: self.timestamps().now,
+            operations: &self.failover.operations,
+            health: &self.health,
+            federation: &self.federation,
+        };
+        warnings.extend(self.ingresses.last_ingress_warning(&operation.action, &mesh));
+        let (name, quorum) = (operation.name.clone(), self.federation.has_quorum());
         let Operation { action, author, reason, .. } = &operation;
         tracing::info!(operation = %action, author, reason, quorum, "an operator has started an operation");
         let author = Some(author.clone());
@@ -105,15 +98,9 @@ impl Reconciler {
         Ok(Started { name, author, uncommitted: true, quorum, applies_to, not_applied_to, warnings })
     }
 
-    /// Returns true if the operation can be written to the federation's log. The last known quorum does not count
-    /// without a connection to the federation member, which has to write it.
-    fn has_quorum(&self) -> bool {
-        self.federation_status.quorum && self.publisher_status.member_connected
-    }
-
     /// Returns the other clusters to which an operation of this cluster applies, and those to which it does not.
     fn partition_by_effect(&self, action: &Action) -> (Vec<ClusterName>, Vec<ClusterName>) {
-        let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
+        let remote_clusters = self.federation.remote_clusters.clone().unwrap_or_default();
         let applies_to = |cluster: &ClusterName| {
             // The cluster that has a zone drains it for all callers.
             action.zone().is_some()
@@ -140,7 +127,7 @@ impl Reconciler {
 
     fn check_member(&self, cluster: &ClusterName) -> Result<(), String> {
         let local_cluster = &self.settings.cluster;
-        let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
+        let remote_clusters = self.federation.remote_clusters.clone().unwrap_or_default();
         if cluster == local_cluster || remote_clusters.memberships.contains_key(cluster) {
             return Ok(());
         }
@@ -173,14 +160,14 @@ impl Reconciler {
             .map(|(action, remaining)| (self.partition_by_effect(&action).0, remaining.as_secs()))
             .unwrap_or_default();
         self.refresh_operations();
-        self.schedule_compile();
+        self.schedule.request();
         Ok(self.store_cancellation(name, still_active_in, ends_in_seconds))
     }
 
     /// Cancels an operation of another cluster, which need not be running.
     fn cancel_remote_operation(&mut self, origin: ClusterName, name: &str, ended: Ended) -> Result<Cancelled, String> {
         let local_cluster = self.settings.cluster.clone();
-        let remote = self.remote_clusters.clone().unwrap_or_default();
+        let remote = self.federation.remote_clusters.clone().unwrap_or_default();
         let active = self
             .failover
             .operations
@@ -238,7 +225,7 @@ impl Reconciler {
         Cancelled {
             name: name.to_owned(),
             uncommitted: true,
-            quorum: self.has_quorum(),
+            quorum: self.federation.has_quorum(),
             still_active_in,
             ends_in_seconds,
             origin: None,

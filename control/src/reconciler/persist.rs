@@ -5,7 +5,6 @@ use isthmus_runtime::disk::{self, DiskError, StateFile};
 use tokio::sync::oneshot;
 
 use super::Reconciler;
-use crate::reconciler::compiler::Compiled;
 
 /// The format version of the files.
 pub(super) const DISK_VERSION: u32 = 1;
@@ -66,22 +65,43 @@ impl StateFiles {
     }
 }
 
-impl Reconciler {
-    /// Writes new address indexes before they are published, because an address must never change once a client knows
-    /// it. [`Self::publish_addresses`] runs when they are on disk, or cannot be written.
-    pub(super) fn persist_address_indexes(&mut self, compiled: &Compiled) {
-        if self.address_indexes != compiled.address_indexes {
-            self.address_indexes.clone_from(&compiled.address_indexes);
-            let AddressIndexes { assigned, gone_since_ms } = &self.address_indexes;
-            self.state_files.gone_services.write_in_background(DISK_VERSION, gone_since_ms);
-            self.state_files.address_indexes.write_in_background(DISK_VERSION, assigned);
-            self.address_indexes_saved = false;
-        }
+/// The address indexes of the services. They are written before they are published, because an address must never change
+/// once a client knows it.
+#[derive(Debug)]
+pub(super) struct StableAddresses {
+    indexes: AddressIndexes,
+    is_saved: bool,
+}
+
+impl StableAddresses {
+    pub(super) fn new(saved: AddressIndexes) -> Self {
+        Self { indexes: saved, is_saved: true }
     }
 
+    pub(super) fn indexes(&self) -> &AddressIndexes {
+        &self.indexes
+    }
+
+    /// Returns true if the indexes are on disk, or could not be written.
+    pub(super) fn is_saved(&self) -> bool {
+        self.is_saved
+    }
+
+    /// Begins to write the indexes of a compilation, if they are new. [`Reconciler::publish_addresses`] runs afterwards.
+    pub(super) fn update(&mut self, indexes: &AddressIndexes, files: &StateFiles) {
+        if self.indexes != *indexes {
+            self.indexes.clone_from(indexes);
+            files.gone_services.write_in_background(DISK_VERSION, &indexes.gone_since_ms);
+            files.address_indexes.write_in_background(DISK_VERSION, &indexes.assigned);
+            self.is_saved = false;
+        }
+    }
+}
+
+impl Reconciler {
     /// Publishes the last compilation, which was held back until its address indexes were on disk.
     pub(super) fn publish_addresses(&mut self) {
-        self.address_indexes_saved = true;
+        self.addresses.is_saved = true;
         self.publish_snapshot();
         self.outputs.compiled.send_replace(Some(self.compiled.clone()));
         self.update_readiness();
@@ -139,17 +159,7 @@ mod tests {
     #[test]
     fn address_indexes_of_releases_without_the_second_file_are_loaded() {
         let directory = tempfile::tempdir().unwrap();
-        let file = |name: &str| StateFile::new(directory.path().join(name), "a test's state");
-        let files = StateFiles {
-            registrations: file("registrations.json"),
-            health: file("decisions.json"),
-            address_indexes: file("indexes.json"),
-            gone_services: file("gone-services.json"),
-            failover: file("failover.json"),
-            known_addresses: file("known-addresses.json"),
-            export_times: file("export-times.json"),
-            rollouts: file("rollouts.json"),
-        };
+        let files = StateFiles::in_directory(directory.path());
         let stored = r#"{"version":1,"body":{"bookinfo/details":16,"bookinfo/reviews":17}}"#;
         std::fs::write(files.address_indexes.path(), stored).unwrap();
         let mut indexes = files.load_address_indexes().unwrap();

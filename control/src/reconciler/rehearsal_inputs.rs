@@ -81,8 +81,8 @@ impl RehearsalInputs {
 
 impl Reconciler {
     /// Returns `None` until the other clusters are compiled. Without them, every import would seem to be missing.
-    pub(crate) fn rehearsal_inputs(&mut self) -> Option<RehearsalInputs> {
-        if self.compiled.partial || self.outputs.snapshots.borrow().is_none() {
+    pub(super) fn rehearsal_inputs(&mut self) -> Option<RehearsalInputs> {
+        if self.compiled.partial || !self.outputs.has_snapshot() {
             return None;
         }
         Some(RehearsalInputs {
@@ -92,8 +92,8 @@ impl Reconciler {
             resources: self.compiled.resources.clone(),
             failover: self.compiled.failover_by_service.clone(),
             accepted: self.compiler.accepted_losses(),
-            calls: self.remembered_calls(),
-            remote: self.remote_clusters.clone()?,
+            calls: self.call_store.memory.view(),
+            remote: self.federation.remote_clusters.clone()?,
         })
     }
 }

@@ -1,13 +1,11 @@
-//! Connects the memory of calls to the reports of proxies, to its state file and to the other replicas.
-
-use std::sync::Arc;
+//! Connects the memory of calls to the reports of proxies and to its state file.
 
 use isthmus_runtime::disk::{self, DiskError, StateFile};
 use isthmus_wire::feed::Report;
 
 use super::{Reconciler, unix_ms};
 use crate::{
-    call_memory::{CallMemory, RememberedCalls, SavedCalls, Sender, VERSION},
+    call_memory::{CallMemory, Sender, VERSION},
     clients::Role,
 };
 
@@ -44,21 +42,6 @@ impl CallStore {
 }
 
 impl Reconciler {
-    /// Returns the calls of the last week. The pointer changes only with the content.
-    pub(crate) fn remembered_calls(&mut self) -> Arc<RememberedCalls> {
-        self.call_store.memory.view()
-    }
-
-    /// Returns the calls with their times and counts.
-    pub(crate) fn saved_calls(&self) -> SavedCalls {
-        self.call_store.memory.to_saved()
-    }
-
-    /// Adds the calls that another replica remembers.
-    pub(crate) fn merge_calls(&mut self, calls: SavedCalls) {
-        self.call_store.memory.merge(calls, unix_ms());
-    }
-
     /// Takes the calls out of a report.
     pub(super) fn remember_calls(&mut self, stream: u64, report: &mut Report) {
         // Only the periodic report, which has the expiry, shows by its missing calls that a proxy is older.

@@ -14,6 +14,22 @@ use crate::{
 /// decisions, and the replica gets them from the federation member anyway.
 const MAX_HANDED_EXPORTS: usize = 10_000;
 
+/// Where this process stands among the replicas of control.
+#[derive(Debug)]
+pub(super) struct Replication {
+    /// True if there may be other replicas.
+    pub(super) is_replicated: bool,
+    /// True after a start without saved state, until the state of another replica arrived.
+    pub(super) awaits_peer_state: bool,
+}
+
+impl Replication {
+    /// Returns true while another replica may still bring the state that this replica lacks.
+    pub(super) fn awaits_peer(&self) -> bool {
+        self.is_replicated && self.awaits_peer_state
+    }
+}
+
 impl Reconciler {
     /// Returns the state for a replica that starts without its own.
     pub(super) fn replica_state(&self) -> ReplicaState {
@@ -23,7 +39,11 @@ impl Reconciler {
         ReplicaState {
             health: self.health.records(),
             failover: self.failover.to_saved(),
-            remote_clusters: self.remote_clusters.clone().filter(|remote| exports(remote) <= MAX_HANDED_EXPORTS),
+            remote_clusters: self
+                .federation
+                .remote_clusters
+                .clone()
+                .filter(|remote| exports(remote) <= MAX_HANDED_EXPORTS),
             rollouts: self.rollouts.to_saved(),
         }
     }
@@ -33,7 +53,7 @@ impl Reconciler {
     pub(super) fn load_peer_state(&mut self, mut peer_state: Option<Box<ReplicaState>>) {
         self.adopt_remote_clusters(peer_state.as_mut().and_then(|state| state.remote_clusters.take()));
         let has_state = self.has_state();
-        self.awaits_peer_state = false;
+        self.replication.awaits_peer_state = false;
         if has_state {
             return;
         }
@@ -47,27 +67,27 @@ impl Reconciler {
             self.failover.operations.merge_local(started_here);
             self.refresh_operations();
         }
-        self.schedule_compile();
+        self.schedule.request();
     }
 
     /// Returns true if this replica started with saved state, has loaded that of another one, or has published its own
     /// decisions.
     fn has_state(&self) -> bool {
-        !self.awaits_peer_state || self.outputs.snapshots.borrow().is_some()
+        !self.replication.awaits_peer_state || self.outputs.has_snapshot()
     }
 
     /// Uses the statements of other clusters that another replica has, until those from the federation member arrive.
     fn adopt_remote_clusters(&mut self, remote_clusters: Option<Arc<RemoteClusters>>) {
-        if self.remote_clusters.is_none() && remote_clusters.is_some() {
+        if self.federation.remote_clusters.is_none() && remote_clusters.is_some() {
             tracing::info!("loaded the statements of other clusters from another replica");
-            self.remote_clusters = remote_clusters;
-            self.schedule_compile();
+            self.federation.remote_clusters = remote_clusters;
+            self.schedule.request();
         }
     }
 
     /// Applies the state that the active replica sends. The active replica itself ignores it.
     pub(super) fn apply_active_state(&mut self, mut active_state: ActiveState) {
-        if self.publisher_status.active {
+        if self.federation.publisher.active {
             return;
         }
         if let Some(trackers) = active_state.rollouts.take() {
@@ -79,7 +99,7 @@ impl Reconciler {
         }
         if self.failover.apply_active_state(active_state) {
             self.refresh_operations();
-            self.schedule_compile();
+            self.schedule.request();
         }
     }
 
@@ -87,9 +107,10 @@ impl Reconciler {
     /// nothing until it has loaded the state of a peer, or serves without it. Otherwise the others would overwrite
     /// theirs with its empty one.
     pub(super) fn send_active_state(&self) {
-        let state = (self.replicated && self.publisher_status.active && self.has_state()).then(|| {
-            Arc::new(ActiveState { rollouts: Some(self.rollouts.to_saved()), ..self.failover.active_state() })
-        });
+        let state =
+            (self.replication.is_replicated && self.federation.publisher.active && self.has_state()).then(|| {
+                Arc::new(ActiveState { rollouts: Some(self.rollouts.to_saved()), ..self.failover.active_state() })
+            });
         self.outputs.active_state.send_if_modified(|published| {
             let has_changed = *published != state;
             *published = state;
@@ -103,7 +124,7 @@ impl Reconciler {
     /// # Errors
     /// Returns an error that names the Lease of the active replica.
     pub(super) fn ensure_active(&self) -> Result<(), String> {
-        if self.replicated && !self.publisher_status.active {
+        if self.replication.is_replicated && !self.federation.publisher.active {
             let lease = isthmus_kubernetes::leader::CONTROL_LEASE;
             return Err(format!("this replica of control is not active; use the one that holds the Lease {lease}"));
         }

@@ -1,15 +1,12 @@
 //! Handles the reports of proxies and gateways, and the heartbeats of other clusters.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use isthmus_mesh::{name::ClusterName, statement::Content};
-use isthmus_wire::{
-    federation::{MemberRecord, SignedStatement},
-    feed::Report,
-};
+use isthmus_wire::{federation::SignedStatement, feed::Report};
 use prost::Message as _;
 
-use super::Reconciler;
+use super::{Reconciler, ingresses};
 use crate::{clients::Role, failover::Caller, health::Via, remote_clusters};
 
 impl Reconciler {
@@ -53,14 +50,12 @@ impl Reconciler {
         }
     }
 
-    /// Replaces the keys that may sign heartbeats. A version that an earlier key has signed must not outrank later heartbeats.
-    pub(crate) fn set_rotated_members(&mut self, members: BTreeMap<ClusterName, MemberRecord>) {
-        for (cluster, record) in &members {
-            if self.rotated_members.get(cluster).is_some_and(|known| known.key_version != record.key_version) {
-                self.health.reset_version(cluster);
-            }
-        }
-        self.rotated_members = members;
+    fn record_public_hosts(&mut self, stream: u64, report: &Report) {
+        let now_ms = self.now_ms();
+        let client = self.clients.by_stream(stream).filter(|client| client.role == Role::Proxy);
+        let Some(client) = client.filter(|_| !report.public_hosts.is_empty()) else { return };
+        let sender = ingresses::Sender { stream, client, caller: self.observed.caller_name(client) };
+        self.ingresses.record(sender, report, &self.compiled.resources, now_ms);
     }
 
     /// Verifies a heartbeat that arrived through a tunnel, and handles it. Those from the federation member are
@@ -71,8 +66,7 @@ impl Reconciler {
         if self.health.has_heartbeat(&cluster, remote_clusters::version_of(heartbeat)) {
             return;
         }
-        let Some(member) = self.remote_clusters.as_ref().and_then(|all| all.memberships.get(&cluster)) else { return };
-        let key = self.rotated_members.get(&cluster).map_or(member.key.as_slice(), |record| record.key_for(heartbeat));
+        let Some(key) = self.federation.key_for(&cluster, heartbeat) else { return };
         match remote_clusters::verify(&self.settings.mesh, heartbeat, key) {
             Ok(_) => self.handle_heartbeat(heartbeat, Via::Tunnel),
             Err(error) => {

@@ -5,16 +5,10 @@ use isthmus_mesh::{model::ClusterHealth, name::ClusterName, statement::operation
 use super::{Reconciler, unix_ms};
 use crate::{
     api::{SkipRequest, Skipped},
-    rollouts::{Clusters, server::AnswerReceiver},
+    rollouts::Clusters,
 };
 
 impl Reconciler {
-    /// Returns the answers for Flagger and Argo Rollouts, and their changes.
-    #[must_use]
-    pub fn rollout_answers(&self) -> AnswerReceiver {
-        self.rollout_answers.subscribe()
-    }
-
     /// Decides on the rollouts. Returns true if the exports have to be published again.
     pub(super) fn advance_rollouts(&mut self) -> bool {
         // Without the other clusters, a wave of `*` would be empty, and the times of their successes would be forgotten.
@@ -23,13 +17,13 @@ impl Reconciler {
         }
         let clusters = Clusters { reachable: self.current_clusters().collect(), operators: self.effective_operators() };
         let has_changed = self.rollouts.advance(&self.compiled.rollouts, clusters, unix_ms());
-        self.rollout_answers.send_replace(self.rollouts.answers().cloned());
+        self.outputs.rollout_answers.send_replace(self.rollouts.answers().cloned());
         has_changed
     }
 
     /// Returns the other clusters from which a failure of a release would be heard.
     fn current_clusters(&self) -> impl Iterator<Item = ClusterName> {
-        let is_watching = self.is_watching;
+        let is_watching = self.federation.is_watching;
         self.health.records().into_iter().filter_map(move |(cluster, record)| {
             // A cluster without a path still publishes through the federation.
             let publishes =
@@ -43,7 +37,7 @@ impl Reconciler {
         self.ensure_active()?;
         validate_text("the reason", &request.reason).map_err(|error| error.to_string())?;
         validate_text("the author", &request.author).map_err(|error| error.to_string())?;
-        let remote_clusters = self.remote_clusters.clone().unwrap_or_default();
+        let remote_clusters = self.federation.remote_clusters.clone().unwrap_or_default();
         let local_cluster = &self.settings.cluster;
         let skipped =
             self.rollouts.skip(request, |cluster| remote_clusters.operators_of(cluster).contains(local_cluster));

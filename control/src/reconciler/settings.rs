@@ -42,9 +42,33 @@ pub struct ResolvedAddresses {
     pub gateways: Vec<SocketAddr>,
 }
 
+/// The settings in force, with what they are made of. A change of the two open fields counts from the next refresh.
+#[derive(Debug)]
+pub(super) struct EffectiveSettings {
+    pub(super) configured: LocalCluster,
+    pub(super) resolved: ResolvedAddresses,
+    in_force: LocalSettings,
+}
+
+impl EffectiveSettings {
+    pub(super) fn new(settings: LocalSettings) -> Self {
+        Self { configured: settings.core.clone(), resolved: ResolvedAddresses::default(), in_force: settings }
+    }
+
+    pub(super) fn refresh(&mut self, topology: Option<&Topology>) {
+        self.in_force.core = effective_settings(&self.configured, &self.resolved, topology);
+    }
+}
+
+impl Deref for EffectiveSettings {
+    type Target = LocalSettings;
+    fn deref(&self) -> &LocalSettings {
+        &self.in_force
+    }
+}
+
 /// Returns the settings in force. Addresses and zones that are not configured come from Kubernetes.
-#[must_use]
-pub fn effective_settings(
+fn effective_settings(
     configured: &LocalCluster,
     resolved: &ResolvedAddresses,
     topology: Option<&Topology>,

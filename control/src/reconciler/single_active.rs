@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use isthmus_api::{ClaimRequest, EndRequest, SwitchoverState, SwitchoverStep};
+use isthmus_api::{ClaimRequest, EndRequest, SwitchoverStep};
 use isthmus_mesh::{
     model::Resource,
     name::ServiceName,
@@ -11,16 +11,12 @@ use isthmus_mesh::{
     statement::{ClusterInfo, Content, operation::validate_text, single_active::Decision},
 };
 use isthmus_wire::feed::FenceReport;
-use tokio::sync::watch;
 
 use super::{Reconciler, compiler::Compiled, unix_ms};
 use crate::{
     api::Event,
-    durable::{Response, Store},
-    failover::single_active::{
-        Inputs,
-        store::{ActiveClusters, StoreRequest},
-    },
+    durable::Response,
+    failover::single_active::{Inputs, store::ActiveClusters},
 };
 
 impl Reconciler {
@@ -52,9 +48,9 @@ impl Reconciler {
         let inputs = Inputs {
             cluster: &self.settings.cluster,
             is_leading,
-            remote_clusters: self.remote_clusters.as_deref(),
+            remote_clusters: self.federation.remote_clusters.as_deref(),
             operators: &self.operators_under(compiled),
-            federation: &self.federation_status,
+            federation: &self.federation.status,
             liveness: &self.health.liveness(self.now_ms()),
             has_gateway: !self.gateway_streams.is_empty(),
             manager_fences: &|service| self.compiler.manager_fences(service),
@@ -67,28 +63,15 @@ impl Reconciler {
         };
         let changed = self.failover.single_active.advance(&mut compiled.failover_by_service, &inputs);
         self.active_clusters.request(Some(self.failover.single_active.active_clusters()));
-        if let Some(attached) = &self.record_store {
-            let request = StoreRequest::from(self.active_clusters.last_request());
-            attached.send_if_modified(|last| std::mem::replace(last, request.clone()) != request);
-        }
         for (service, decision) in &changed {
             self.record_switchover(event(service, decision));
         }
     }
 
-    pub(crate) fn active_clusters(&self) -> &Store<ActiveClusters> {
-        &self.active_clusters
-    }
-
-    pub(super) fn attach_record_store(&mut self, requests: watch::Sender<StoreRequest>) {
-        self.record_store = Some(requests);
-        self.schedule_compile();
-    }
-
-    pub(crate) fn receive_active_clusters(&mut self, response: Response<ActiveClusters>) {
+    pub(super) fn receive_active_clusters(&mut self, response: Response<ActiveClusters>) {
         // The first compilation waits for the first response.
         if self.active_clusters.last().is_none() || response.value.as_ref().ok() != self.active_clusters.last() {
-            self.schedule_compile();
+            self.schedule.request();
         }
         self.active_clusters.receive(response);
         self.review_single_active();
@@ -97,7 +80,7 @@ impl Reconciler {
     /// Decides again after a change that needs no compilation otherwise.
     pub(super) fn review_single_active(&mut self) {
         if !self.failover.single_active.is_empty() {
-            self.schedule_compile();
+            self.schedule.request();
         }
     }
 
@@ -105,24 +88,20 @@ impl Reconciler {
         for report in reports {
             let Some(client) = self.clients.by_stream(stream) else { return };
             if self.failover.single_active.record(stream, &client.name, report) {
-                self.schedule_compile();
+                self.schedule.request();
             }
         }
     }
 
-    pub(crate) fn switchovers(&self) -> Vec<SwitchoverState> {
-        self.failover.single_active.states()
-    }
-
     /// Handles the claim of a command. Returns who occupies the switchover, if the claim is refused.
-    pub(crate) fn claim_switchover(&mut self, request: &ClaimRequest) -> Result<Option<Occupied>, String> {
+    pub(super) fn claim_switchover(&mut self, request: &ClaimRequest) -> Result<Option<Occupied>, String> {
         self.check_command(&request.author, "")?;
         let now_ms = self.now_ms();
         Ok(self.failover.single_active.service_mut(&request.service)?.claim(request, now_ms).err())
     }
 
     /// Takes one step of a switchover.
-    pub(crate) fn switch_over(&mut self, step: SwitchoverStep) -> Result<Decision, String> {
+    pub(super) fn switch_over(&mut self, step: SwitchoverStep) -> Result<Decision, String> {
         self.check_command(&step.request.author, &step.request.reason)?;
         let now_ms = self.now_ms();
         let decision = self.failover.single_active.service_mut(&step.request.service)?.handle(&step, now_ms)?;
@@ -132,12 +111,12 @@ impl Reconciler {
             event.change.push_str(" (forced)");
         }
         self.record_switchover(event);
-        self.schedule_compile();
+        self.schedule.request();
         Ok(decision)
     }
 
     /// Lets all clusters serve a service again.
-    pub(crate) fn end_single_active(&mut self, request: EndRequest) -> Result<Decision, String> {
+    pub(super) fn end_single_active(&mut self, request: EndRequest) -> Result<Decision, String> {
         self.check_command(&request.author, &request.reason)?;
         let decision = self.failover.single_active.service_mut(&request.service)?.end(request.term)?;
         self.record_switchover(Event {
@@ -145,7 +124,7 @@ impl Reconciler {
             reason: request.reason,
             ..event(&request.service, &decision)
         });
-        self.schedule_compile();
+        self.schedule.request();
         Ok(decision)
     }
 

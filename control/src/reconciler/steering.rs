@@ -7,10 +7,16 @@ use isthmus_mesh::{
     failover::operators,
     model::{ClusterHealth, internal::Ejection},
     name::{ClusterName, EndpointId},
-    statement::{Version, operation::Operation},
 };
 
-use super::{Reconciler, build_rows::json_name, compiler::Compiled, snapshot_cache::SnapshotInputs, unix_ms};
+use super::{
+    Reconciler,
+    build_rows::json_name,
+    compiler::Compiled,
+    ingresses::{LocalInputs, MeshView},
+    snapshot_cache::SnapshotInputs,
+    unix_ms,
+};
 use crate::{
     api::{Event, Scenario, ServiceForecast},
     clients::{Client, Role},
@@ -43,7 +49,7 @@ impl Reconciler {
 
     /// Returns the same for a compilation that is not in force yet.
     pub(super) fn operators_under(&self, compiled: &Compiled) -> Vec<ClusterName> {
-        let remote_clusters = self.remote_clusters.as_deref();
+        let remote_clusters = self.federation.remote_clusters.as_deref();
         let mesh_operators = remote_clusters.map(|remote| remote.operators.as_slice()).unwrap_or_default();
         operators::effective(
             &self.settings.cluster,
@@ -75,10 +81,18 @@ impl Reconciler {
             decisions: self.failover.resources().clone(),
             node_pods: self.compiled.node_pods.clone(),
         };
-        let (drained, withdrawal) = self.drain_of_ingresses();
-        let public_dns = self.steering_of_ingresses();
-        let unknown_groups = self.imported_unknown_groups();
-        let ejection = self.federation_status.expelled.then_some(Ejection {});
+        let mesh = MeshView {
+            local_cluster: &self.settings.cluster,
+            now,
+            operations: &self.failover.operations,
+            health: &self.health,
+            federation: &self.federation,
+        };
+        let (drained, withdrawal) = self.ingresses.drain(&mesh);
+        let public_dns = self.ingresses.steering(&mesh, self.snapshot_cache.snapshot());
+        let unknown_groups =
+            self.ingresses.unknown_groups(self.federation.remote_clusters.as_deref(), &self.compiled.resources);
+        let ejection = self.federation.status.expelled.then_some(Ejection {});
         let withdrawal = drained.cluster.is_some().then_some(withdrawal);
         let cache = &mut self.snapshot_cache;
         cache.set_inbound_pools(self.compiler.inbound_pools());
@@ -93,6 +107,19 @@ impl Reconciler {
             tracing::error!(%error, "a resource cannot be encoded; the previous configuration stays active");
             0
         })
+    }
+
+    /// Follows the reports of the local ingresses, and publishes what the summary of this cluster says about them.
+    pub(super) fn refresh_ingresses(&mut self) {
+        let inputs = LocalInputs {
+            clients: &self.clients,
+            resources: &self.compiled.resources,
+            accepted: self.compiler.accepted_losses(),
+            now_ms: self.now_ms(),
+            unix_ms: unix_ms(),
+        };
+        let parts = self.ingresses.refresh(inputs);
+        self.outputs.findings.send_modify(|findings| findings.ingresses = parts);
     }
 
     fn proxy_names(&self) -> BTreeSet<String> {
@@ -124,7 +151,7 @@ impl Reconciler {
     /// Decides all shares again, and publishes those that changed, without a compilation. Runs at each tick, so that
     /// ramps advance.
     pub(super) fn advance_ramps(&mut self) {
-        if self.outputs.snapshots.borrow().is_none() {
+        if !self.outputs.has_snapshot() {
             return;
         }
         if self.update_snapshot(Failover::decide) > 0 {
@@ -134,7 +161,8 @@ impl Reconciler {
 
     /// Updates the content of the next heartbeat.
     pub(super) fn prepare_heartbeat(&mut self) {
-        let members = self.remote_clusters.iter().flat_map(|remote| remote.memberships.keys().cloned()).collect();
+        let members =
+            self.federation.remote_clusters.iter().flat_map(|remote| remote.memberships.keys().cloned()).collect();
         let compiled = self.compiled.clone();
         let now = Duration::from_millis(self.now_ms());
         let heartbeat = self.failover.heartbeat(now, &compiled.failover_by_service, &members);
@@ -147,8 +175,10 @@ impl Reconciler {
 
     /// Starts and ends operations. If any changed, all shares are decided, and what they pin or publish is compiled.
     pub(super) fn refresh_operations(&mut self) {
-        let (remote_clusters, compiled) = (self.remote_clusters.clone().unwrap_or_default(), self.compiled.clone());
-        let (committed, operators) = (self.committed_operations(), self.effective_operators());
+        let (remote_clusters, compiled) =
+            (self.federation.remote_clusters.clone().unwrap_or_default(), self.compiled.clone());
+        let committed = self.federation.committed_operations();
+        let operators = self.effective_operators();
         let inputs = OperationInputs {
             at: self.timestamps(),
             remote_clusters: &remote_clusters,
@@ -157,44 +187,9 @@ impl Reconciler {
         };
         if self.failover.refresh_operations(&inputs, &compiled.failover_by_service) {
             self.advance_ramps();
-            self.schedule_compile();
+            self.schedule.request();
         }
-        self.notify_commit_waiters();
-    }
-
-    /// Returns the local operations that are in the federation's log.
-    fn committed_operations(&self) -> Vec<Operation> {
-        self.committed_among(&self.publisher_status.published_operations)
-    }
-
-    /// Returns what the member has accepted, up to the last version that another cluster has stored too.
-    fn committed_among<T: Clone>(&self, accepted: &[(T, Version)]) -> Vec<T> {
-        let status = &self.federation_status;
-        // A single voter commits by itself, which replicates nothing. Members before 0.4.0 do not tell the two apart.
-        let committed = match status.replicated_epoch {
-            Some(epoch) => Version { epoch, number: status.replicated_number },
-            None => Version { epoch: status.committed_epoch, number: status.committed_number },
-        };
-        accepted.iter().filter(|(_, version)| *version <= committed).map(|(item, _)| item.clone()).collect()
-    }
-
-    /// Marks the committed operations after a new status of the publisher or of the federation.
-    pub(super) fn update_committed(&mut self) {
-        let committed = self.committed_operations();
-        self.failover.operations.mark_committed(&committed);
-        let cancellations = self.committed_among(&self.publisher_status.published_cancellations);
-        self.failover.operations.mark_cancellations_committed(cancellations.iter());
-        self.notify_commit_waiters();
-    }
-
-    /// Responds to the requests whose operation is in the log, and drops those that were abandoned.
-    fn notify_commit_waiters(&mut self) {
-        let operations = &self.failover.operations;
-        for (_, reply) in
-            self.commit_waiters.extract_if(.., |(name, reply)| operations.is_committed(name) || reply.is_closed())
-        {
-            let _ = reply.send(());
-        }
+        self.federation.notify_commit_waiters(&self.failover.operations);
     }
 
     /// Records a change of a cluster's health in the log, the metrics and the history.

@@ -38,7 +38,7 @@ impl Reconciler {
                  release; upgrade it, or drain the whole cluster"
             ));
         }
-        let its_operators = self.remote_clusters.as_ref().map(|remote| remote.operators_of(cluster));
+        let its_operators = self.federation.remote_clusters.as_ref().map(|remote| remote.operators_of(cluster));
         if !operators::is_authorized(action, local_cluster, &its_operators.unwrap_or_default()) {
             return Err(format!("{local_cluster} is not an operator of {cluster}; drain the zone with --at {cluster}"));
         }
@@ -59,7 +59,7 @@ impl Reconciler {
         if *cluster == self.settings.cluster {
             return self.compiled.contents.get("card")?.cluster_info();
         }
-        self.remote_clusters.as_ref()?.contents.get(cluster)?.get("card")?.cluster_info()
+        self.federation.remote_clusters.as_ref()?.contents.get(cluster)?.get("card")?.cluster_info()
     }
 
     fn zone_view(&self) -> ZoneView<'_> {

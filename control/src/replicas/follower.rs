@@ -18,7 +18,7 @@ use tonic::{Status, transport::Channel};
 use crate::{
     call_memory,
     clients::Role,
-    reconciler::{Handle, Input},
+    reconciler::{Handle, Input, Message},
 };
 
 /// Enough for the state of a control with a long history, and for its calls. All other messages are far smaller.
@@ -92,7 +92,7 @@ impl Follower {
             Event::Calls(file) => {
                 // A later release may send another version, which must not end the stream.
                 match disk::parse_versioned("calls", call_memory::VERSION, &file) {
-                    Ok(calls) => _ = self.reconciler.call(|reconciler| reconciler.merge_calls(calls)).await,
+                    Ok(calls) => self.reconciler.tell(Message::PeerCalls(calls)).await,
                     Err(error) => {
                         tracing::warn!(replica = self.peer, %error, "the calls of another replica are ignored")
                     }

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     call_memory,
     failover::ActiveState,
-    reconciler::{Handle, client_events::to_event},
+    reconciler::{Handle, Message, client_events::to_event},
 };
 
 /// Queue length of one follower.
@@ -82,7 +82,7 @@ impl Service {
             send(event).await?;
         }
         // The follower has missed the reports so far, and the pods that sent them may be gone.
-        if let Some(calls) = self.reconciler.call(|reconciler| reconciler.saved_calls()).await {
+        if let Some(calls) = self.reconciler.ask(Message::ListCalls).await {
             let file = disk::encode_versioned("calls", call_memory::VERSION, &calls);
             send(to_event(Event::Calls(file.map_err(|error| Status::internal(error.to_string()))?))).await?;
         }

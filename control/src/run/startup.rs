@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 use isthmus_ca::Ca;
 use isthmus_config::compile::LocalCluster;
 use isthmus_kubernetes::leader::LeaderStatus;
-use isthmus_mesh::{model::Resource, name::SpiffeId, ports, statement::Heartbeat};
+use isthmus_mesh::{model::Resource, name::SpiffeId, ports};
 use isthmus_runtime::{
     disk::StateFile, drain::Drain, federation_key, grpc, identity::Identity, readiness::Readiness, tls::AllowedPeers,
     trust::TrustRoots,
@@ -26,6 +26,7 @@ use crate::{
         exchange::Exchange,
         exchange_stream::ExchangeStream,
         own_statements::OwnStatements,
+        peer_ingresses,
         publish_stream::{self, PublishStream},
         publisher::{PublishedVersions, Publisher},
         remote_state::{self, RemoteState},
@@ -36,14 +37,11 @@ use crate::{
     observe::history,
     rate_limits,
     reconciler::{
-        self, Handle, LocalSettings, Reconciler,
-        compiler::{Compiled, Contents},
+        Handle, LocalSettings, StateFiles,
+        internal::{Setup, Task},
         snapshot_cache::Snapshot,
     },
-    replicas::{
-        grpc::ActiveStateReceiver,
-        peers::{Peers, ReplicaAddresses},
-    },
+    replicas::peers::{Peers, ReplicaAddresses},
     rollouts,
     sources::{api_server, files, gateway_api, resolver::Resolver},
     tasks::SpawnBoxed,
@@ -146,51 +144,30 @@ impl<'a> Startup<'a> {
         options: Options,
         cluster: Option<&Kubernetes>,
         tasks: &mut JoinSet<()>,
-    ) -> Result<(Handle, ActiveStateReceiver, Exchange), Error> {
-        let (input_sender, inputs) = mpsc::channel(reconciler::QUEUE_CAPACITY);
-        let (snapshots, snapshot_receiver) = watch::channel(None);
-        let (contents, contents_receiver) = watch::channel(None);
-        let (heartbeat, heartbeat_receiver) = watch::channel(Heartbeat::default());
-        let (compiled, compiled_receiver) = watch::channel(None);
-        let (versions_sender, versions_receiver) = mpsc::channel(PUBLISHED_VERSIONS_CAPACITY);
-        let (active_state, active_state_receiver) = watch::channel(None);
-        let state_files = reconciler::StateFiles {
-            registrations: StateFile::new(self.state_file("registrations.json"), "registrations"),
-            health: StateFile::new(self.state_file("decisions.json"), "the health of remote clusters"),
-            address_indexes: StateFile::new(self.state_file("indexes.json"), "the address indexes of services"),
-            gone_services: StateFile::new(self.state_file("gone-services.json"), "the services that are gone"),
-            failover: StateFile::new(self.state_file("failover.json"), "the state of failover"),
-            known_addresses: StateFile::new(self.state_file("known-addresses.json"), "the addresses of this cluster"),
-            export_times: StateFile::new(self.state_file("export-times.json"), "the times of exports"),
-            rollouts: StateFile::new(self.state_file("rollouts.json"), "the state of rollouts"),
-        };
-        let ready = self.readiness.require("model");
-        let outputs = reconciler::Outputs { snapshots, contents, heartbeat, compiled, active_state, ready };
-        let reconciler = Reconciler::open(self.settings.clone(), state_files, outputs, self.metrics.clone())?;
-        let mut reconciler = reconciler.with_public_dns(options.public_dns);
+    ) -> Result<(Handle, Exchange), Error> {
         let is_in_pod = matches!(self.config.object_source()?, ObjectSource::Kubernetes(_));
-        if is_in_pod {
-            reconciler = reconciler.with_replicas();
-        }
+        let setup = Setup {
+            settings: self.settings.clone(),
+            public_dns: options.public_dns,
+            is_replicated: is_in_pod,
+            state_files: StateFiles::in_directory(&self.config.common.state_dir),
+            metrics: self.metrics.clone(),
+        };
+        let (mut reconciler, handle) = Task::open(setup, self.readiness.require("model"))?;
+        let outputs = handle.outputs();
         let drain = self.drain.clone();
-        let handle = Handle::new(input_sender, snapshot_receiver).linked_to(&reconciler);
-        Backends { config: self.config, cluster, handle: &handle, drain: &drain }.start(&reconciler, tasks);
+        Backends { config: self.config, cluster, handle: &handle, drain: &drain }.start(&mut reconciler, tasks);
         // On a host, no controller asks from another machine.
         let address = if is_in_pod { self.config.common.address } else { self.config.common.local_address() };
-        rollouts::server::start((address, ports::ROLLOUTS).into(), reconciler.rollout_answers(), tasks, &drain)?;
-        tasks.spawn_boxed(reconciler.run(inputs, drain.clone()));
-        let leader_status = self.start_sources(&handle, compiled_receiver.clone(), tasks).await?;
+        rollouts::server::start((address, ports::ROLLOUTS).into(), outputs.rollout_answers.clone(), tasks, &drain)?;
+        tasks.spawn_boxed(reconciler.run(drain.clone()));
+        let leader_status = self.start_sources(&handle, tasks).await?;
         let exchange = self.start_exchange(tasks)?;
+        tasks.spawn_boxed(peer_ingresses::follow(exchange.summaries(), handle.clone(), drain.clone()));
+        let (versions_sender, versions_receiver) = mpsc::channel(PUBLISHED_VERSIONS_CAPACITY);
         tasks.spawn_boxed(self.watch_stream(handle.clone(), exchange.clone(), versions_sender)?.run(drain.clone()));
-        tasks.spawn_boxed(
-            self.publish_stream(
-                handle.clone(),
-                exchange.clone(),
-                (contents_receiver, heartbeat_receiver, leader_status),
-                versions_receiver,
-            )?
-            .run(drain.clone()),
-        );
+        let publish_stream = self.publish_stream(handle.clone(), exchange.clone(), leader_status, versions_receiver)?;
+        tasks.spawn_boxed(publish_stream.run(drain.clone()));
         tasks.spawn_boxed(follow_trust_roots(handle.snapshots(), self.identity.clone()));
         let clients = match self.config.object_source()? {
             ObjectSource::Kubernetes(api_server) => {
@@ -198,15 +175,14 @@ impl<'a> Startup<'a> {
             }
             ObjectSource::Files(_) => dns::Clients::Host,
         };
-        dns::start(&self.settings, &self.config.common, clients, compiled_receiver, tasks, &drain)?;
-        Ok((handle, active_state_receiver, exchange))
+        dns::start(&self.settings, &self.config.common, clients, outputs.compiled.clone(), tasks, &drain)?;
+        Ok((handle, exchange))
     }
 
     /// Starts the sources of objects and addresses. Returns the role of this replica in the leader election.
     async fn start_sources(
         &self,
         reconciler: &Handle,
-        compiled: watch::Receiver<Option<Arc<Compiled>>>,
         tasks: &mut JoinSet<()>,
     ) -> Result<watch::Receiver<LeaderStatus>, Error> {
         // Without Kubernetes there is one replica, which is always the leader.
@@ -226,7 +202,7 @@ impl<'a> Startup<'a> {
                     (self.config.common.cluster.clone(), self.config.common.name.clone()),
                     self.state_file("cluster.json"),
                     reconciler.clone(),
-                    compiled,
+                    reconciler.outputs().compiled.clone(),
                     api_server::StatusSenders { leader_status, replicas },
                 )?;
                 let source = source.with_ambient(self.ambient.clone());
@@ -294,11 +270,7 @@ impl<'a> Startup<'a> {
         &self,
         reconciler: Handle,
         exchange: Exchange,
-        (contents, heartbeat, leader_status): (
-            watch::Receiver<Option<Arc<Contents>>>,
-            watch::Receiver<Heartbeat>,
-            watch::Receiver<LeaderStatus>,
-        ),
+        leader_status: watch::Receiver<LeaderStatus>,
         published_versions: mpsc::Receiver<PublishedVersions>,
     ) -> Result<PublishStream, Error> {
         let file = StateFile::new(self.state_file("epoch.json"), "the epoch");
@@ -313,8 +285,8 @@ impl<'a> Startup<'a> {
             saved,
             leader_status,
             channel,
-            contents,
-            heartbeat,
+            contents: reconciler.outputs().contents.clone(),
+            heartbeat: reconciler.outputs().heartbeat.clone(),
             published_versions,
             exchange,
             reconciler,

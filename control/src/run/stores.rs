@@ -1,13 +1,13 @@
 //! Gives each durable store of the reconciler its backend.
 
 use isthmus_runtime::drain::Drain;
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     config::Config,
-    durable::{Backend, Durable, Response, Store},
+    durable::{Backend, Durable, Request, Response},
     kubernetes::Kubernetes,
-    reconciler::{Handle, Reconciler},
+    reconciler::{Handle, Message, internal::Task},
     tasks::SpawnBoxed,
 };
 
@@ -20,20 +20,25 @@ pub(super) struct Backends<'a> {
 
 impl Backends<'_> {
     /// Starts all backends. This precedes the start of the reconciler, so that it waits for what they read.
-    pub(super) fn start(&self, reconciler: &Reconciler, tasks: &mut JoinSet<()>) {
-        self.serve(reconciler.active_clusters(), Reconciler::receive_active_clusters, tasks);
-        self.serve(reconciler.inheritance(), Reconciler::receive_inheritance, tasks);
+    pub(super) fn start(&self, reconciler: &mut Task, tasks: &mut JoinSet<()>) {
+        self.serve(reconciler.attach_active_clusters(), Message::StoredActiveClusters, tasks);
+        self.serve(reconciler.attach_inheritance(), Message::StoredInheritance, tasks);
     }
 
-    fn serve<T: Durable>(&self, store: &Store<T>, receive: fn(&mut Reconciler, Response<T>), tasks: &mut JoinSet<()>) {
+    fn serve<T: Durable>(
+        &self,
+        requests: watch::Receiver<Request<T>>,
+        message: fn(Response<T>) -> Message,
+        tasks: &mut JoinSet<()>,
+    ) {
         let backend = match self.cluster {
             Some(cluster) => Backend::ConfigMap(Box::new(cluster.state_config_map(T::CONFIG_MAP))),
             None => Backend::File(self.config.common.state_dir.join(T::FILE)),
         };
         let handle = self.handle.clone();
-        let serving = backend.run(store.requests(), move |response| {
+        let serving = backend.run(requests, move |response| {
             let handle = handle.clone();
-            async move { handle.call(move |reconciler| receive(reconciler, response)).await }
+            async move { handle.tell(message(response)).await }
         });
         let drain = self.drain.clone();
         tasks.spawn_boxed(async move {

@@ -46,7 +46,7 @@ use super::{
 use crate::{
     error::Error,
     objects::{Diagnostic, FileStatus, Objects, SourceSnapshot},
-    reconciler::{Handle, Input, compiler::Compiled, sleep_until},
+    reconciler::{Handle, Input, Message, compiler::Compiled, sleep_until},
     replicas::peers::ReplicaAddresses,
     tasks::SpawnBoxed,
 };
@@ -333,7 +333,7 @@ impl Source {
         let addresses = ingress_status::public_addresses(&self.cache);
         if addresses != self.ingress_addresses {
             self.ingress_addresses.clone_from(&addresses);
-            self.reconciler.call(|reconciler| reconciler.set_ingress_addresses(addresses)).await;
+            self.reconciler.tell(Message::IngressAddresses(addresses)).await;
         }
     }
 

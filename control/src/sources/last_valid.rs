@@ -223,38 +223,27 @@ fn unreadable(file: &str, reason: String) -> Diagnostic {
     Diagnostic { file: file.to_owned(), line: 0, field: UNREADABLE.into(), kind: finding::Kind::Invalid, reason }
 }
 
-impl<T: Clone> ValidatedFiles<T> {
-    /// Applies a complete listing at once. Returns true if the active content or an error changed.
-    pub fn update(&mut self, listing: Listing, parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>) -> bool {
-        self.update_changed(listing, |file, text, _| parse(file, text))
-    }
-
-    /// Does the same with a parser that also gets the last valid text of the file, and its content.
-    pub fn update_changed(
-        &mut self,
-        listing: Listing,
-        parse: impl Fn(&str, &str, Option<(&str, &T)>) -> Result<T, Vec<Diagnostic>>,
-    ) -> bool {
-        let gone: Vec<_> = self.names().filter(|file| !listing.contains_key(*file)).cloned().collect();
-        gone.iter().for_each(|file| self.remove(file));
-        let mut changed = !gone.is_empty();
-        for (file, content) in listing {
-            changed |= match content {
-                Ok(text) => {
-                    let last = self.last_valid(&file);
-                    let parsed = parse(&file, &text, last.as_ref().map(|(text, content)| (&**text, content)));
-                    self.set(&file, text, parsed)
-                }
-                Err(error) => self.mark_unreadable(&file, error),
-            };
-        }
-        changed
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl<T: Clone> ValidatedFiles<T> {
+        /// Sets each file of a listing. Returns true if that has changed anything.
+        pub(crate) fn set_all(
+            &mut self,
+            listing: Listing,
+            parse: impl Fn(&str, &str) -> Result<T, Vec<Diagnostic>>,
+        ) -> bool {
+            let mut has_changed = false;
+            for (file, content) in listing {
+                has_changed |= match content {
+                    Ok(text) => self.set(&file, Arc::clone(&text), parse(&file, &text)),
+                    Err(error) => self.mark_unreadable(&file, error),
+                };
+            }
+            has_changed
+        }
+    }
 
     #[test]
     fn an_invalid_edit_leaves_the_last_valid_policy_active() {
@@ -264,9 +253,9 @@ mod tests {
             Listing::from([("p.yaml".into(), Ok(format!("{head}\n{spec}\n").into()))])
         };
         let mut files = ValidatedFiles::default();
-        files.update(policy("0.7"), crate::objects::parse);
+        files.set_all(policy("0.7"), crate::objects::parse);
         let valid = format!("{:?}", files.active());
-        assert!(files.update(policy("7"), crate::objects::parse));
+        assert!(files.set_all(policy("7"), crate::objects::parse));
         assert_eq!(format!("{:?}", files.active()), valid);
         let (_, is_active, errors) = files.invalid().next().unwrap();
         assert!(is_active && errors[0].field == "spec.leave.healthyShare", "{errors:?}");
@@ -290,14 +279,14 @@ mod tests {
     #[test]
     fn an_invalid_file_is_rejected_alone_and_its_last_valid_content_stays() {
         let mut files = ValidatedFiles::default();
-        assert!(files.update(listing(&[("a", "1"), ("b", "2")]), parse));
-        assert!(!files.update(listing(&[("a", "1"), ("b", "2")]), parse));
-        assert!(files.update(listing(&[("a", "x"), ("b", "3")]), parse));
+        assert!(files.set_all(listing(&[("a", "1"), ("b", "2")]), parse));
+        assert!(!files.set_all(listing(&[("a", "1"), ("b", "2")]), parse));
+        assert!(files.set_all(listing(&[("a", "x"), ("b", "3")]), parse));
         assert_eq!(active(&files), [("a", 1), ("b", 3)]);
         assert_eq!(files.invalid().count(), 1);
-        assert!(!files.update(listing(&[("a", "x"), ("b", "3")]), parse), "the error is reported once");
+        assert!(!files.set_all(listing(&[("a", "x"), ("b", "3")]), parse), "the error is reported once");
         assert!(
-            files.update(listing(&[("a", "1"), ("b", "3")]), parse),
+            files.set_all(listing(&[("a", "1"), ("b", "3")]), parse),
             "the valid content is back, and the error is gone"
         );
         assert_eq!((files.invalid().count(), active(&files)), (0, vec![("a", 1), ("b", 3)]));
@@ -306,10 +295,11 @@ mod tests {
     #[test]
     fn last_valid_content_survives_a_restart_and_a_deleted_file_does_not() {
         let mut files = ValidatedFiles::default();
-        files.update(listing(&[("a", "1"), ("b", "2")]), parse);
-        files.update(listing(&[("a", "x"), ("b", "2")]), parse);
+        files.set_all(listing(&[("a", "1"), ("b", "2")]), parse);
+        files.set_all(listing(&[("a", "x"), ("b", "2")]), parse);
         let mut restarted = ValidatedFiles::from_saved(files.active_texts(), parse);
-        restarted.update(listing(&[("a", "x")]), parse);
+        restarted.remove("b");
+        restarted.set_all(listing(&[("a", "x")]), parse);
         assert_eq!(active(&restarted), [("a", 1)]);
         assert_eq!(restarted.invalid().next().unwrap().2.len(), 1);
     }
@@ -318,20 +308,20 @@ mod tests {
     fn a_partial_text_never_becomes_valid_by_a_restart() {
         let mut files = ValidatedFiles::default().with_rejected([("a".into(), "1".into())].into(), parse);
         assert_eq!((active(&files), files.rejected().count()), (vec![], 1));
-        assert!(files.update(listing(&[("a", "1")]), parse));
+        assert!(files.set_all(listing(&[("a", "1")]), parse));
         assert_eq!((active(&files), files.rejected().count()), (vec![("a", 1)], 0));
     }
 
     #[test]
     fn an_unreadable_file_keeps_its_content_and_reports_an_error() {
         let mut files = ValidatedFiles::default();
-        files.update(listing(&[("a", "1")]), parse);
+        files.set_all(listing(&[("a", "1")]), parse);
         let error = Unreadable { reason: "permission denied".into(), partial_text: None };
         let unreadable: Listing = [("a".to_owned(), Err(error))].into();
-        assert!(files.update(unreadable.clone(), parse));
-        assert!(!files.update(unreadable, parse));
+        assert!(files.set_all(unreadable.clone(), parse));
+        assert!(!files.set_all(unreadable, parse));
         assert_eq!(active(&files), [("a", 1)]);
-        assert!(files.update(listing(&[("a", "1")]), parse));
+        assert!(files.set_all(listing(&[("a", "1")]), parse));
         assert_eq!(files.invalid().count(), 0);
     }
 }

@@ -198,7 +198,7 @@ mod tests {
             let listing = crate::sources::directory::Reader::default()
                 .list(directory.path(), std::time::SystemTime::now())
                 .unwrap();
-            files.update(listing, |file, text| crate::objects::parse(file, text).map(Arc::new));
+            files.set_all(listing, |file, text| crate::objects::parse(file, text).map(Arc::new));
         }
         let describe = |object: &Arc<Object>| match &object.body {
             Body::Security(SecuritySpec::Authorization(spec)) => format!("{} {:?}", object.metadata.name, spec.action),

@@ -12,6 +12,7 @@ mod api_server;
 mod authority;
 mod byzantine_member;
 mod calls;
+mod compat;
 mod control;
 #[path = "../../../mesh-ca/tests/it/support/crl.rs"]
 mod crl;

@@ -2,7 +2,7 @@
 //! The test decides which one is active and where they are; on Kubernetes the Lease and the pods do.
 
 mod history;
-mod setup;
+pub mod setup;
 
 use std::{
     sync::Arc,
@@ -34,7 +34,7 @@ use isthmus_wire::replicas::{FollowRequest, replicas_client::ReplicasClient};
 use serde_json::json;
 use setup::{Cluster, Replica, SERVICE};
 
-fn drain_request() -> StartRequest {
+pub fn drain_request() -> StartRequest {
     let action = Action::Drain { cluster: east(), over: Duration::ZERO };
     StartRequest { action, duration: None, author: "test".into(), reason: String::new(), close_connections: false }
 }
@@ -65,7 +65,7 @@ async fn clients_of_one_replica_are_known_to_all_and_outlive_it() {
     let has_acknowledged = async || {
         second
             .reconciler
-            .rows()
+            .tables(None)
             .await
             .unwrap()
             .clients
@@ -76,7 +76,7 @@ async fn clients_of_one_replica_are_known_to_all_and_outlive_it() {
     first.trigger.drain("the test ends");
     first.trigger.close("the test ends");
     let all_disconnected =
-        async || second.reconciler.rows().await.unwrap().clients.iter().all(|client| !client.connected);
+        async || second.reconciler.tables(None).await.unwrap().clients.iter().all(|client| !client.connected);
     until("the other replica lists the client as disconnected", all_disconnected).await;
     assert_eq!(
         second.endpoint("cart-1").await.as_deref(),
@@ -85,7 +85,8 @@ async fn clients_of_one_replica_are_known_to_all_and_outlive_it() {
     );
     let ((_updates, reporter), _client) = subscribe(&second);
     reporter.register(registration("cart-1", "shop", "cart", "127.44.11.1:15006"));
-    let is_connected = async || second.reconciler.rows().await.unwrap().clients.iter().any(|client| client.connected);
+    let is_connected =
+        async || second.reconciler.tables(None).await.unwrap().clients.iter().any(|client| client.connected);
     until("it connects to the other replica", is_connected).await;
     client.drain("the test ends");
 }
@@ -128,9 +129,9 @@ async fn an_operation_outlives_the_replica_that_accepted_it() {
     let cluster = Cluster::new(45);
     let (first, second) = cluster.start_two().await;
     first.activate().await;
-    let error = within(second.reconciler.start_operation(drain_request())).await.unwrap_err();
+    let error = within(second.reconciler.submit_operation(drain_request(), None)).await.unwrap_err();
     assert!(error.contains("Lease isthmus-control"), "{error}");
-    within(first.reconciler.start_operation(drain_request())).await.unwrap();
+    within(first.reconciler.submit_operation(drain_request(), None)).await.unwrap();
     until("the other replica has it too", || async { second.publishes_operation() }).await;
     first.trigger.drain("the test ends");
     first.trigger.close("the test ends");
@@ -140,7 +141,7 @@ async fn an_operation_outlives_the_replica_that_accepted_it() {
     let third = cluster.replica(3, second.address.port(), replica_addresses).await;
     until("the third has its state", || async { third.contents.borrow().is_some() }).await;
     assert!(third.publishes_operation());
-    let name = second.reconciler.rows().await.unwrap().operations[0].name.clone();
+    let name = second.reconciler.tables(None).await.unwrap().operations[0].name.clone();
     within(second.reconciler.cancel_operation(name, CancelRequest::default())).await.unwrap();
     until("the operation is cancelled at all replicas", || async { !third.publishes_operation() }).await;
 }
@@ -151,9 +152,9 @@ async fn an_operation_started_before_peer_state_arrives_is_kept() {
     let unreachable = [("control-2".to_owned(), cluster.at(2))].into();
     let only = cluster.start_replica(cluster.ca.clone(), (1, 0), unreachable).await;
     only.activate().await;
-    within(only.reconciler.start_operation(drain_request())).await.unwrap();
+    within(only.reconciler.submit_operation(drain_request(), None)).await.unwrap();
     only.reconciler.send(Input::PeerState(Some(Box::default()))).await;
-    let operations = only.reconciler.rows().await.unwrap().operations;
+    let operations = only.reconciler.tables(None).await.unwrap().operations;
     assert!(operations.iter().any(|row| row.verb == "drain"), "{operations:?}");
 }
 
@@ -163,7 +164,7 @@ async fn an_active_replica_without_peer_state_sends_no_empty_state() {
     let unreachable = [("control-2".to_owned(), cluster.at(2))].into();
     let only = cluster.start_replica(cluster.ca.clone(), (1, 0), unreachable).await;
     only.activate().await;
-    assert!(only.reconciler.rows().await.unwrap().publisher.active);
+    assert!(only.reconciler.tables(None).await.unwrap().publisher.active);
     assert!(only.active_state.borrow().is_none(), "its peers would replace their state with its empty one");
     only.reconciler.send(Input::PeerState(Some(Box::default()))).await;
     until("it sends its state", || async { only.active_state.borrow().is_some() }).await;
@@ -213,7 +214,7 @@ async fn a_replica_without_a_member_gets_remote_clusters_from_its_peer() {
     let replica_addresses = [1, 2].map(|host| (format!("control-{host}"), cluster.at(host))).into();
     let second = cluster.start_replica(cluster.ca.clone(), (2, first.address.port()), replica_addresses).await;
     until("it publishes", || async { second.contents.borrow().is_some() }).await;
-    let known = second.reconciler.rows().await.unwrap().clusters;
+    let known = second.reconciler.tables(None).await.unwrap().clusters;
     assert!(known.iter().any(|row| row.name == "west" && row.region == "us-west"), "{known:?}");
 }
 

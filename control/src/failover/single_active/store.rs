@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use isthmus_mesh::{name::ServiceName, single_active::Memory, statement::single_active::Record};
 use serde::{Deserialize, Serialize};
 
-use crate::durable::{Durable, Request, Response};
+use crate::durable::Durable;
 
 /// The record of each single-active service.
 pub type Records = BTreeMap<ServiceName, Record>;
@@ -30,7 +30,7 @@ pub struct StoreResponse {
 
 /// What outlives control. Release 0.4.0 reads and writes it as [`Records`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ActiveClusters(pub(super) BTreeMap<ServiceName, Memory>);
+pub(crate) struct ActiveClusters(pub(crate) BTreeMap<ServiceName, Memory>);
 
 impl Durable for ActiveClusters {
     const FILE: &str = "active-clusters.json";
@@ -47,32 +47,13 @@ impl Durable for ActiveClusters {
     }
 }
 
-impl From<Request<ActiveClusters>> for StoreRequest {
-    fn from(Request { tenure, wanted }: Request<ActiveClusters>) -> Self {
-        let records = |ActiveClusters(memories)| {
-            // A bare record cannot say that the mode has ended.
-            let in_force = memories.into_iter().filter(|(_, memory)| memory.decision.ended_ms.is_none());
-            in_force.map(|(service, memory)| (service, memory.decision.record)).collect()
-        };
-        Self { tenure, wanted: wanted.map(records) }
-    }
-}
-
-impl From<StoreResponse> for Response<ActiveClusters> {
-    fn from(StoreResponse { tenure, records }: StoreResponse) -> Self {
-        let memories =
-            |records: Records| records.into_iter().map(|(service, record)| (service, record.into())).collect();
-        Self { tenure, value: records.map(memories).map(ActiveClusters) }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use isthmus_mesh::statement::single_active::Term;
     use isthmus_runtime::disk;
 
     use super::*;
-    use crate::durable::Backend;
+    use crate::durable::{Backend, Request};
 
     fn records(step: u64) -> Records {
         let record = Record { term: Term { forced: 0, step }, ..Record::initial("east".parse().unwrap()) };
@@ -80,7 +61,7 @@ mod tests {
     }
 
     fn active_clusters(step: u64) -> ActiveClusters {
-        Response::from(StoreResponse { tenure: 0, records: Ok(records(step)) }).value.unwrap()
+        ActiveClusters(records(step).into_iter().map(|(service, record)| (service, record.into())).collect())
     }
 
     #[tokio::test]

@@ -182,7 +182,7 @@ impl Cluster {
     }
 
     fn compile(&mut self) {
-        self.compiled = self.compiler.compile(&CompileInputs {
+        let inputs = CompileInputs {
             settings: &self.settings,
             sources: &self.sources,
             workloads: &self.pods,
@@ -193,7 +193,8 @@ impl Cluster {
             exports_first_seen: &BTreeMap::new(),
             pins: &BTreeMap::new(),
             now_ms: 0,
-        });
+        };
+        self.compiled = self.compiler.compile_postponing(&inputs, &|_, _| false);
     }
 
     /// Returns true if it has judged.

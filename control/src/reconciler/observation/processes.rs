@@ -26,7 +26,7 @@ impl Reconciler {
         let (now, mut missing) = (self.now_ms(), self.registry.missing().collect::<BTreeSet<_>>());
         let may_run = |client: &&Client| {
             // Gateways and sidecars that only call do not register. On Kubernetes their successors have other names.
-            let is_expected_back = client.zone.is_empty() && !self.replicated;
+            let is_expected_back = client.zone.is_empty() && !self.replication.is_replicated;
             missing.remove(client.name.as_str()) || is_expected_back || client.disconnected_for(now) < RECONNECT_MS
         };
         let mut processes: Vec<_> = self.clients.iter().filter(may_run).map(process).collect();

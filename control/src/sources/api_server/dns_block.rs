@@ -12,7 +12,7 @@ use isthmus_kubernetes::{
 use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::drain::Drain;
 
-use crate::reconciler::Handle;
+use crate::reconciler::{Handle, Message};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -37,7 +37,7 @@ pub(super) async fn report(
                 text: format!("{cluster}: {WITHDRAWN}"),
                 remedy: config.withdrawal_remedy(),
             });
-            reconciler.call(move |reconciler| reconciler.dns_problem = problem).await;
+            reconciler.tell(Message::DnsProblem(problem)).await;
         }
         if drain.unless_draining(tokio::time::sleep(INTERVAL)).await.is_none() {
             return;

@@ -6,17 +6,19 @@ use isthmus_config::{
 };
 use isthmus_kubernetes::{Kind, object::WatchedObject};
 use isthmus_runtime::drain::DrainTrigger;
+use isthmus_runtime::readiness::Readiness;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::reconciler::Publications;
 
 const POLICY: &str = "FailoverPolicy/shop/near";
 
 /// A source that gets its events from the test.
 struct FakeApiServer {
     events: mpsc::Sender<ObjectEvent>,
-    reconciler_inputs: mpsc::Receiver<Input>,
+    reconciler_inputs: mpsc::Receiver<Message>,
     compiled: watch::Sender<Option<Arc<Compiled>>>,
     status_updates: watch::Receiver<StatusUpdates>,
     trigger: DrainTrigger,
@@ -41,7 +43,7 @@ impl FakeApiServer {
     fn start_with(folder: &std::path::Path, change: impl FnOnce(Source) -> Source) -> Self {
         let (inputs, reconciler_inputs) = mpsc::channel(64);
         let (compiled, compiled_receiver) = watch::channel(None);
-        let handle = Handle::new(inputs, watch::channel(None).1);
+        let handle = Handle::between(inputs, Publications::new(Readiness::new().require("model")).subscribe());
         let file = folder.join("cluster.json");
         let status_senders = StatusSenders {
             leader_status: watch::channel(LeaderStatus::default()).0,
@@ -60,8 +62,8 @@ impl FakeApiServer {
     async fn next_snapshot(&mut self) -> SourceSnapshot {
         let message = tokio::time::timeout(Duration::from_secs(20), self.reconciler_inputs.recv()).await;
         match message.expect("an input arrives in time") {
-            Some(Input::Sources(sources)) => sources,
-            other => panic!("{other:?}"),
+            Some(Message::Input(Input::Sources(sources))) => sources,
+            _ => panic!("the next message has no sources"),
         }
     }
 

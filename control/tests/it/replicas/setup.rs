@@ -8,12 +8,16 @@ use std::{
 use isthmus_ca::{Ca, Settings};
 use isthmus_config::compile;
 use isthmus_control::{
-    api::PublisherStatus,
+    api::{LargeTable, PublisherStatus},
     failover::ActiveState,
     feed::Service as FeedService,
     metrics::Metrics,
     objects::{self, SourceSnapshot},
-    reconciler::{Handle, Input, LocalSettings, Outputs, Reconciler, StateFiles, compiler::Contents},
+    reconciler::{
+        Handle, Input, LocalSettings, StateFiles,
+        compiler::Contents,
+        internal::{Setup, Task},
+    },
     remote_clusters::RemoteClusters,
     replicas::{
         grpc::Service,
@@ -22,7 +26,6 @@ use isthmus_control::{
 };
 use isthmus_mesh::{name::SpiffeId, statement::Content};
 use isthmus_runtime::{
-    disk::StateFile,
     drain::{Drain, DrainTrigger},
     grpc,
     identity::Identity,
@@ -31,7 +34,7 @@ use isthmus_runtime::{
     tls::{self, AllowedPeers, ClientAuth},
 };
 use isthmus_wire::{feed::feed_server::FeedServer, replicas::replicas_server::ReplicasServer};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use crate::support::{east, mesh};
 
@@ -89,40 +92,18 @@ impl Cluster {
     /// in `replica_addresses`, and has no federation member.
     pub async fn start_replica(&self, ca: Ca, (host, port): (u8, u16), replica_addresses: ReplicaAddresses) -> Replica {
         let (trigger, drain) = Drain::pair();
-        let state_file = |name: &str| {
-            let file = self.folder.path().join(format!("{host}-{}", next_directory())).join(name);
-            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-            StateFile::new(file, "a test's state")
+        let state_dir = self.folder.path().join(format!("{host}-{}", next_directory()));
+        std::fs::create_dir_all(&state_dir).unwrap();
+        let setup = Setup {
+            settings: settings(),
+            public_dns: None,
+            is_replicated: true,
+            state_files: StateFiles::in_directory(&state_dir),
+            metrics: Metrics::new(&prometheus::Registry::new()).unwrap(),
         };
-        let files = StateFiles {
-            registrations: state_file("registrations.json"),
-            health: state_file("decisions.json"),
-            address_indexes: state_file("indexes.json"),
-            gone_services: state_file("gone-services.json"),
-            failover: state_file("failover.json"),
-            known_addresses: state_file("known-addresses.json"),
-            export_times: state_file("export-times.json"),
-            rollouts: state_file("rollouts.json"),
-        };
-        let (input_sender, inputs) = mpsc::channel(64);
-        let (snapshots, snapshot_receiver) = watch::channel(None);
-        let (contents, contents_receiver) = watch::channel(None);
-        let (active_state, active_state_receiver) = watch::channel(None);
         let readiness = Readiness::new();
-        let outputs = Outputs {
-            snapshots,
-            contents,
-            heartbeat: watch::channel(Default::default()).0,
-            compiled: watch::channel(None).0,
-            active_state,
-            ready: readiness.require("model"),
-        };
-        let registry = prometheus::Registry::new();
-        let reconciler = Reconciler::open(self.settings(), files, outputs, Metrics::new(&registry).unwrap())
-            .unwrap()
-            .with_replicas();
-        let handle = Handle::new(input_sender, snapshot_receiver);
-        tokio::spawn(reconciler.run(inputs, drain.clone()));
+        let (reconciler, handle) = Task::open(setup, readiness.require("model")).unwrap();
+        tokio::spawn(reconciler.run(drain.clone()));
         let control_identity = SpiffeId::system(self.ca.trust_domain(), "control").unwrap();
         let identity = self.identity("isthmus-system", "control");
         let listener = listen::tcp(SocketAddr::new(self.at(host), port)).unwrap();
@@ -137,7 +118,7 @@ impl Cluster {
         let feed = FeedServer::new(FeedService::new(handle.clone(), trust_domain, drain.clone()));
         let replicas = ReplicasServer::new(Service::new(
             (handle.clone(), self.ca.clone()),
-            active_state_receiver.clone(),
+            handle.outputs().active_state.clone(),
             control_identity.clone(),
             drain.clone(),
         ));
@@ -159,33 +140,14 @@ impl Cluster {
             .send(Input::Sources(SourceSnapshot { loaded: true, revision: 1, objects, ..SourceSnapshot::default() }))
             .await;
         Replica {
+            contents: handle.outputs().contents.clone(),
+            active_state: handle.outputs().active_state.clone(),
             reconciler: handle,
-            contents: contents_receiver,
-            active_state: active_state_receiver,
             readiness,
             trigger,
             address,
             _replica_addresses: address_sender,
         }
-    }
-
-    pub fn settings(&self) -> LocalSettings {
-        let core = compile::LocalCluster {
-            mesh: mesh(),
-            cluster: east(),
-            region: "us-east".into(),
-            zones: vec![],
-            nodes: Default::default(),
-            gateways: vec![],
-            advertised_gateways: Default::default(),
-            federation_member: None,
-            roots: vec![],
-            revocation_lists: vec![],
-            commit: String::new(),
-            mesh_config: Default::default(),
-            istio: None,
-        };
-        LocalSettings { core, dns_for: None }
     }
 
     /// Starts two replicas that know of each other.
@@ -195,6 +157,25 @@ impl Cluster {
         let second = self.replica(2, first.address.port(), replica_addresses).await;
         (first, second)
     }
+}
+
+pub fn settings() -> LocalSettings {
+    let core = compile::LocalCluster {
+        mesh: mesh(),
+        cluster: east(),
+        region: "us-east".into(),
+        zones: vec![],
+        nodes: Default::default(),
+        gateways: vec![],
+        advertised_gateways: Default::default(),
+        federation_member: None,
+        roots: vec![],
+        revocation_lists: vec![],
+        commit: String::new(),
+        mesh_config: Default::default(),
+        istio: None,
+    };
+    LocalSettings { core, dns_for: None }
 }
 
 /// Returns a new number for the state directory of a replica.
@@ -211,7 +192,7 @@ impl Replica {
     }
 
     pub async fn endpoint(&self, id: &str) -> Option<String> {
-        let rows = self.reconciler.rows().await?;
+        let rows = self.reconciler.tables(Some(LargeTable::Endpoints(None))).await?;
         rows.endpoints.iter().find(|row| row.endpoint == id).map(|row| row.state.clone())
     }
 

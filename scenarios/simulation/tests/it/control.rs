@@ -17,7 +17,10 @@ use isthmus_control::{
     },
     metrics::Metrics,
     objects::{self, SourceSnapshot},
-    reconciler::{Handle, Input, LocalSettings, Outputs, QUEUE_CAPACITY, Reconciler, StateFiles},
+    reconciler::{
+        Handle, Input, LocalSettings, QUEUE_CAPACITY, StateFiles,
+        internal::{self, Task},
+    },
 };
 use isthmus_kubernetes::leader::LeaderStatus;
 use isthmus_mesh::{name::SpiffeId, statement::GatewayAddresses};
@@ -53,7 +56,7 @@ impl Control {
     pub fn start(setup: Setup<'_>) -> Self {
         let process = Process::new(setup.cluster);
         let identity = setup.identity.clone();
-        let files = state_files(setup.state_dir);
+        let files = StateFiles::in_directory(setup.state_dir);
         let awaited = vec![files.failover.clone(), files.address_indexes.clone()];
         let cluster = setup.cluster.parse().unwrap();
         let store = KeyStore { file: setup.key_file.to_owned(), secret: None };
@@ -99,20 +102,6 @@ fn encoded_roots(identity: &Identity) -> Vec<String> {
     identity.local_roots().iter().map(|root| STANDARD.encode(root)).collect()
 }
 
-fn state_files(directory: &Path) -> StateFiles {
-    let file = |name: &str| StateFile::new(directory.join(name), "the state of control");
-    StateFiles {
-        registrations: file("registrations.json"),
-        health: file("decisions.json"),
-        address_indexes: file("indexes.json"),
-        gone_services: file("gone-services.json"),
-        failover: file("failover.json"),
-        known_addresses: file("known-addresses.json"),
-        export_times: file("export-times.json"),
-        rollouts: file("rollouts.json"),
-    }
-}
-
 fn settings(setup: &Setup<'_>) -> LocalSettings {
     let core = LocalCluster {
         mesh: MESH.parse().unwrap(),
@@ -132,21 +121,20 @@ fn settings(setup: &Setup<'_>) -> LocalSettings {
     LocalSettings { core, dns_for: None }
 }
 
-/// Connects the tasks as `control::run` does.
+/// Connects the tasks as control does.
 fn start_tasks(setup: Setup<'_>, files: StateFiles) -> (Handle, Exchange) {
     let settings = settings(&setup);
     let metrics = Metrics::new(&prometheus::Registry::new()).unwrap();
-    let (input_sender, inputs) = mpsc::channel(QUEUE_CAPACITY);
     let (versions_sender, published_versions) = mpsc::channel(QUEUE_CAPACITY);
-    let outputs = Outputs {
-        snapshots: Default::default(),
-        contents: Default::default(),
-        heartbeat: Default::default(),
-        compiled: Default::default(),
-        active_state: Default::default(),
-        ready: Readiness::new().require("model"),
+    let reconciler = internal::Setup {
+        settings: settings.clone(),
+        public_dns: None,
+        is_replicated: false,
+        state_files: files,
+        metrics: metrics.clone(),
     };
-    let handle = Handle::new(input_sender, outputs.snapshots.subscribe());
+    let (reconciler, handle) = Task::open(reconciler, Readiness::new().require("model")).unwrap();
+    let handle = with_bug(handle, setup.bug);
     let member = SpiffeId::system(setup.identity.spiffe().trust_domain(), "federation").unwrap();
     let channel = grpc::channel(&setup.identity, setup.addresses.member, AllowedPeers::only(member));
     let exchange = Exchange::new(channel.clone());
@@ -171,15 +159,14 @@ fn start_tasks(setup: Setup<'_>, files: StateFiles) -> (Handle, Exchange) {
         saved,
         leader_status: watch::channel(LeaderStatus::Leader).1,
         channel,
-        contents: outputs.contents.subscribe(),
-        heartbeat: outputs.heartbeat.subscribe(),
+        contents: handle.outputs().contents.clone(),
+        heartbeat: handle.outputs().heartbeat.clone(),
         published_versions,
         exchange: exchange.clone(),
         reconciler: handle.clone(),
-        metrics: metrics.clone(),
+        metrics,
     };
-    let reconciler = Reconciler::open(settings, files, outputs, metrics).unwrap();
-    tokio::spawn(reconciler.run(with_bug(inputs, setup.bug), Drain::new()));
+    tokio::spawn(reconciler.run(Drain::new()));
     tokio::spawn(watch_stream.run(Drain::new()));
     tokio::spawn(publish_stream.run(Drain::new()));
     tokio::spawn(send_roots(exchange.clone(), setup.identity));
@@ -194,19 +181,12 @@ async fn send_roots(exchange: Exchange, identity: Identity) {
     }
 }
 
-/// Returns the inputs as a reconciler with this bug sees them.
-fn with_bug(mut inputs: mpsc::Receiver<Input>, bug: Option<Bug>) -> mpsc::Receiver<Input> {
-    let Some(bug) = bug else { return inputs };
-    let (sender, changed) = mpsc::channel(QUEUE_CAPACITY);
-    tokio::spawn(async move {
-        while let Some(mut input) = inputs.recv().await {
-            match (&mut input, bug) {
-                (Input::OwnStatements(published, _), Bug::NothingAdopted) => published.clear(),
-                (Input::CaRoots(_), Bug::RootsNotPublished) => continue,
-                _ => {}
-            }
-            let _ = sender.send(input).await;
-        }
-    });
-    changed
+/// Returns the handle of a reconciler with this bug.
+fn with_bug(handle: Handle, bug: Option<Bug>) -> Handle {
+    let Some(bug) = bug else { return handle };
+    handle.intercepted(move |input| match (input, bug) {
+        (Input::OwnStatements(_, reply), Bug::NothingAdopted) => Some(Input::OwnStatements(vec![], reply)),
+        (Input::CaRoots(_), Bug::RootsNotPublished) => None,
+        (input, _) => Some(input),
+    })
 }

@@ -152,6 +152,6 @@ impl Mesh {
     }
 
     pub fn operations(&mut self, at: usize) -> Vec<OperationRow> {
-        self.ask(at, |control| async move { control.rows().await.unwrap().operations })
+        self.ask(at, |control| async move { control.tables(None).await.unwrap().operations })
     }
 }

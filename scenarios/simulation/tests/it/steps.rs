@@ -151,7 +151,7 @@ impl Mesh {
         let request =
             StartRequest { action, duration, author: "ann".into(), reason: reason.clone(), close_connections: false };
         let replicated = self.ask(at, |control| async move {
-            let started = control.start_operation(request).await?;
+            let started = control.submit_operation(request, None).await?;
             Ok::<_, String>(control.wait_committed(started.name, COMMIT_TIMEOUT).await)
         });
         self.log(format_args!("  {reason}: replicated: {replicated:?}"));

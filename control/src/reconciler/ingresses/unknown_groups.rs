@@ -3,22 +3,15 @@
 //! The compiled groups count an unknown endpoint as usable, because its sidecar may still serve. An ingress has to know better
 //! before it attracts visitors, so it probes the groups that are named here.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
+use isthmus_config::compile::Resources;
 use isthmus_mesh::{
-    model::{
-        Resource,
-        internal::{self, RemoteGroup},
-    },
+    model::{Resource, internal::RemoteGroup},
     name::ClusterName,
     persistent_map::PersistentMap,
     statement::{content_index::ContentIndex, packed::PackedContent},
 };
-
-use super::Reconciler;
 
 /// The groups of other clusters whose usable endpoints are all unknown. It unpacks only the summaries that have changed.
 #[derive(Debug, Default)]
@@ -33,7 +26,7 @@ struct Followed {
 }
 
 impl UnknownGroups {
-    fn follow(&mut self, contents: &BTreeMap<ClusterName, Arc<ContentIndex>>) {
+    pub(super) fn follow(&mut self, contents: &BTreeMap<ClusterName, Arc<ContentIndex>>) {
         self.0.retain(|cluster, _| contents.contains_key(cluster));
         for (cluster, index) in contents {
             let followed = self.0.entry(cluster.clone()).or_default();
@@ -49,25 +42,16 @@ impl UnknownGroups {
         }
     }
 
+    /// Returns the groups that the compiled `resources` import.
+    pub(super) fn imported<'a>(&'a self, resources: &'a Resources) -> impl Iterator<Item = &'a RemoteGroup> {
+        self.iter().filter(|group| {
+            let resource = resources.get(format!("endpoints/{}", group.service).as_str());
+            matches!(resource.map(AsRef::as_ref), Some(Resource::Endpoints(all)) if all.remote.contains_key(&group.cluster))
+        })
+    }
+
     fn iter(&self) -> impl Iterator<Item = &RemoteGroup> {
         self.0.values().flat_map(|followed| followed.groups.values())
-    }
-}
-
-impl Reconciler {
-    /// Returns what ingresses are told with the next snapshot. `None`: no imported group is unknown.
-    pub(super) fn imported_unknown_groups(&mut self) -> Option<internal::UnknownGroups> {
-        match self.remote_clusters.clone().filter(|_| self.has_gateway_under("ingress/")) {
-            Some(remote_clusters) => self.unknown_groups.follow(&remote_clusters.contents),
-            None => self.unknown_groups = UnknownGroups::default(),
-        }
-        let groups: BTreeSet<_> = self.unknown_groups.iter().filter(|group| self.is_imported(group)).cloned().collect();
-        (!groups.is_empty()).then_some(internal::UnknownGroups { groups })
-    }
-
-    fn is_imported(&self, group: &RemoteGroup) -> bool {
-        let resource = self.compiled.resources.get(format!("endpoints/{}", group.service).as_str());
-        matches!(resource.map(AsRef::as_ref), Some(Resource::Endpoints(all)) if all.remote.contains_key(&group.cluster))
     }
 }
 
