@@ -32,14 +32,29 @@ use crate::error::Refusal;
 pub const CLOCK_HEADER: &str = "isthmus-clock";
 
 const NEW_TOKEN_REMEDY: &str = "make a new one with `isthmus token create` in a cluster of the mesh";
-/// The words with which an issuer refuses what may be a copy of a cluster.
-const STILL_RUNNING: &str = "is still running with the same key";
-/// The words with which an issuer refuses a key that a rotation has replaced.
-const RETIRED_KEY: &str = "has a federation key that a rotation has retired";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn unix_now() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+/// The refusals to which a member reacts. Released members send a refusal only as text, so these words are protocol.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum KnownRefusal {
+    /// The new member may be a copy of a cluster.
+    #[error("is still running with the same key")]
+    StillRunning,
+    #[error("has a federation key that a rotation has retired")]
+    RetiredKey,
+    /// The leader's log has refused the entry of a join.
+    #[error("raft id {0} is taken")]
+    RaftIdTaken(u64),
+}
+
+impl KnownRefusal {
+    fn matches(self, refusal: &Refusal) -> bool {
+        refusal.error.contains(&self.to_string())
+    }
 }
 
 /// Splits the text of another member's refusal into error and remedy.

@@ -11,7 +11,7 @@ use isthmus_wire::{
 };
 use rustls_pki_types::CertificateDer;
 
-use super::{NEW_TOKEN_REMEDY, RETIRED_KEY};
+use super::{KnownRefusal, NEW_TOKEN_REMEDY};
 use crate::{
     error::Refusal,
     state::{Blob, Generation, SharedToken, State, TokenRecord},
@@ -77,7 +77,7 @@ pub(super) fn check_claim(
     })?;
     if state.is_retired(&request.federation_key) {
         let remedy = "restore its current key, or remove this installation and join with a new token";
-        return Err(Refusal::new(format!("{} {RETIRED_KEY}", request.cluster), remedy));
+        return Err(Refusal::new(format!("{} {}", request.cluster, KnownRefusal::RetiredKey), remedy));
     }
     let claim = match shared {
         Some(shared) => check_shared_token(state, shared, request, now)?,

@@ -9,7 +9,7 @@ use isthmus_base::backoff::Backoff;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    STILL_RUNNING, configured_token,
+    KnownRefusal, configured_token,
     discovery::{self, NoToken},
     joiner,
     secret::{Credential, JoinSecret},
@@ -61,7 +61,7 @@ async fn keep_entering(member: &Arc<Member>) {
     while !member.is_joined() {
         let Err(refusal) = enter(member).await else { break };
         // A copy that kept trying would take the place of the real member at that member's next restart.
-        if refusal.error.contains(STILL_RUNNING)
+        if KnownRefusal::StillRunning.matches(&refusal)
             && first_seen_running.get_or_insert_with(Instant::now).elapsed() > COPY_LIMIT
         {
             return report(member, "has stopped trying to join", Some(refusal));
@@ -106,7 +106,7 @@ async fn enter_with_secret(member: &Arc<Member>, secret: &JoinSecret) -> Result<
             Ok(token) => match joiner::redeem(member, &token).await {
                 Ok(_) => return Ok(()),
                 // Another issuer may lack a session with the running member, and would let a copy in.
-                Err(refusal) if refusal.error.contains(STILL_RUNNING) => return Err(refusal),
+                Err(refusal) if KnownRefusal::StillRunning.matches(&refusal) => return Err(refusal),
                 Err(refusal) => refused = Some(refusal),
             },
             Err(NoToken::Refused(refusal)) => refused = refused.or(Some(refusal)),

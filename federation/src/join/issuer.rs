@@ -12,7 +12,7 @@ use isthmus_wire::federation::{JoinRequest, JoinResponse, MemberRecord};
 use prost::Message;
 
 use super::{
-    STILL_RUNNING,
+    KnownRefusal,
     check::{Claim, check_claim},
     configured_token, unix_now,
 };
@@ -83,8 +83,8 @@ async fn write_join(member: &Member, request: &JoinRequest) -> Result<JoinRespon
         member.signing_key().countersign_record(&mut record);
         match member.write(Command::Join { token: token.clone(), record: Blob(record.encode_to_vec()) }).await {
             Ok(()) => return member.wait_for_state(|state| response_once_redeemed(state, &token, request)).await,
-            // Another cluster was faster. A leader gives its reasons only as text.
-            Err(refusal) if refusal.error.contains(&format!("raft id {raft_id} is taken")) => {
+            // Another cluster was faster.
+            Err(refusal) if KnownRefusal::RaftIdTaken(raft_id).matches(&refusal) => {
                 member.wait_for_state(|state| (state.next_raft_id() > raft_id).then_some(())).await?;
             }
             Err(refusal) => return Err(refusal),
@@ -120,7 +120,10 @@ fn has_run(member: &Member, record: &MemberRecord) -> Result<bool, Refusal> {
 fn check_return(member: &Member, cluster: &str) -> Result<(), Refusal> {
     let issuer = member.cluster();
     if member.sessions.is_connected(cluster) {
-        let error = format!("another member of {cluster} {STILL_RUNNING}, so this may be a copy of that cluster");
+        let error = format!(
+            "another member of {cluster} {}, so this may be a copy of that cluster",
+            KnownRefusal::StillRunning
+        );
         return Err(Refusal::new(error, "remove the copy, or stop the other member and restart this one"));
     }
     if member.store.member(issuer).is_none_or(|record| !record.operator) {

@@ -15,7 +15,7 @@ use prost::Message;
 use rustls_pki_types::CertificateDer;
 use tokio::time::{Instant, timeout_at};
 
-use super::{CLOCK_HEADER, NEW_TOKEN_REMEDY, POLL_INTERVAL, RETIRED_KEY, parse_refusal, unix_now};
+use super::{CLOCK_HEADER, KnownRefusal, NEW_TOKEN_REMEDY, POLL_INTERVAL, parse_refusal, unix_now};
 use crate::{
     dialer::{DialErrors, Dialer},
     error::{Error, Refusal},
@@ -91,7 +91,7 @@ pub(super) async fn redeem(member: &Arc<Member>, token: &Token) -> Result<Redeem
     let mut response = send_join_request(member, token, &member.signing_key()).await;
     // A member that has lost its state during a rotation cannot know how far the rotation has come.
     if let Some(next) = member.next_key()
-        && response.as_ref().is_err_and(|refusal| refusal.error.contains(RETIRED_KEY))
+        && response.as_ref().is_err_and(|refusal| KnownRefusal::RetiredKey.matches(refusal))
     {
         response = send_join_request(member, token, &next).await;
     }
