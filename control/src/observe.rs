@@ -135,7 +135,7 @@ impl Observer {
         // The reconciler hands out each window once, so the work goes on if the caller leaves.
         let work = tokio::spawn(async move {
             guard.as_ref()?;
-            let observation = reconciler.observe().await?;
+            let observation = reconciler.observe_locally().await?;
             let findings = reconciler.outputs().findings.borrow().clone();
             let update = move || guard.as_mut().map(|collector| collector.update(observation, findings, &store));
             spawn_blocking(update).await.ok()

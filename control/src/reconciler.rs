@@ -60,14 +60,15 @@ use tokio::time::Instant;
 
 #[doc(hidden)]
 #[allow(deprecated)]
-pub use self::compat::wiring::Outputs;
+pub use self::compat::{observation::Observation, wiring::Outputs};
+pub(crate) use self::observation::LocalObservation;
 #[cfg(test)]
 pub(crate) use self::outputs::Publications;
 pub use self::{
     client_events::EventHub,
     handle::Handle,
     input::{Input, ReplicaState},
-    observation::{Observation, Window},
+    observation::Window,
     persist::StateFiles,
     settings::{LocalSettings, ResolvedAddresses},
 };

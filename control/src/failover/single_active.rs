@@ -15,7 +15,7 @@ use std::{
 
 use isthmus_api::SwitchoverState;
 use isthmus_config::compile::{FailoverByService, Resources, ServiceFailover};
-use isthmus_dashboard::summary::ReportedProblem;
+use isthmus_dashboard::summary::internal::ClusterProblem;
 use isthmus_mesh::{
     failover_policy::{SingleActive, SwitchMode},
     model::{ClusterHealth, Fences, Resource},
@@ -204,7 +204,7 @@ impl SingleActiveServices {
     }
 
     /// Returns the problems for `isthmus status` and the dashboard.
-    pub(crate) fn problems(&self) -> Vec<ReportedProblem> {
+    pub(crate) fn problems(&self) -> Vec<ClusterProblem> {
         self.in_force().flat_map(|(_, service)| service.problems()).collect()
     }
 

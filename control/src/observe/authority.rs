@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use isthmus_ca::{Ca, rotation::Step};
 use isthmus_dashboard::{
     api::{Leaves, OtherCertificate, Root, RootRole, Rotation, TrustDomain},
-    summary::{AuthorityFaults, Trust},
+    summary::{Trust, internal::ClusterProblem},
 };
 use isthmus_runtime::{
     admin::Certificates,
@@ -62,10 +62,10 @@ impl Authority {
     }
 
     /// Returns what cannot be used in `cacerts`.
-    pub(super) fn faults(&self) -> AuthorityFaults {
+    pub(super) fn faults(&self) -> Vec<ClusterProblem> {
         let of_plugin = self.plugin.iter().filter_map(|status| status.lock().error.clone());
         let of_lists = self.revocation_problems.iter().flat_map(|problems| problems.borrow().clone());
-        AuthorityFaults::new(of_plugin.chain(of_lists))
+        of_plugin.chain(of_lists).map(ClusterProblem::authority_fault).collect()
     }
 
     /// Returns the next summary. Without a window, its figures stay as in the last one.

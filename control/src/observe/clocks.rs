@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use isthmus_dashboard::{api::ProblemKind, summary::ReportedProblem};
+use isthmus_dashboard::{api::overview::ProblemKind, summary::internal::ClusterProblem};
 
 /// Clocks that differ by less agree. It is half of what releases before 0.4.0 tolerate in certificates.
 const MAX_OFFSET_MS: u64 = 30_000;
@@ -49,7 +49,7 @@ impl Clocks {
     }
 
     /// Returns the wrong clocks, and forgets old readings.
-    pub(super) fn problems(&mut self, local: &str, now_ms: u64) -> Vec<ReportedProblem> {
+    pub(super) fn problems(&mut self, local: &str, now_ms: u64) -> Vec<ClusterProblem> {
         self.0.retain(|_, reading| now_ms.abs_diff(reading.local_ms) < MAX_AGE_MS);
         let confirmed = self.0.iter().filter(|(_, reading)| reading.is_confirmed);
         let mut offsets: BTreeMap<_, _> =
@@ -66,7 +66,7 @@ impl Clocks {
     }
 }
 
-fn between_clusters(offsets: &BTreeMap<&str, i64>) -> Vec<ReportedProblem> {
+fn between_clusters(offsets: &BTreeMap<&str, i64>) -> Vec<ClusterProblem> {
     let mut sorted: Vec<_> = offsets.iter().map(|(name, offset)| (*offset, *name)).collect();
     sorted.sort_unstable();
     let Some(&(median, reference)) = sorted.get(sorted.len() / 2) else { return vec![] };
@@ -93,8 +93,8 @@ fn difference(offset_ms: i64, reference_ms: i64) -> String {
     format!("about {minutes} min {}", if offset_ms > reference_ms { "ahead of" } else { "behind" })
 }
 
-fn problem(cluster: Option<&str>, text: String) -> ReportedProblem {
-    ReportedProblem {
+fn problem(cluster: Option<&str>, text: String) -> ClusterProblem {
+    ClusterProblem {
         kind: ProblemKind::WrongClock,
         cluster: cluster.map(str::to_owned),
         service: None,

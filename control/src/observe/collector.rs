@@ -6,7 +6,10 @@ use std::{collections::BTreeMap, path::Path};
 use isthmus_dashboard::{
     Dashboard, Member,
     api::{self, EventKind, Level},
-    summary::{self, Annexes, Ledger, ReportedProblem, SharedSummary, Status, Summary},
+    summary::{
+        self, Ledger,
+        internal::{ClusterProblem, ClusterStatus, ClusterSummary, PublishedSummary},
+    },
 };
 use isthmus_mesh::name::ClusterName;
 use isthmus_runtime::wall_clock::unix_ms;
@@ -25,7 +28,7 @@ use crate::{
     api::Event,
     federation::exchange::Exchange,
     readiness,
-    reconciler::{Findings, Observation},
+    reconciler::{Findings, LocalObservation},
     trust::{ClusterTrust, MeshTrust, Process},
 };
 
@@ -43,9 +46,8 @@ pub(super) struct Collector {
     inventory: InventoryTracker,
     clocks: Clocks,
     ledger: Ledger,
-    summary: Summary,
-    annexes: Annexes,
-    shared: SharedSummary,
+    summary: ClusterSummary,
+    published: PublishedSummary,
     /// The version of the last summary of each other cluster, and whether it was valid.
     received: BTreeMap<ClusterName, (u64, bool)>,
 }
@@ -60,7 +62,6 @@ impl Collector {
         rehearsal: readiness::Handle,
         state_dir: &Path,
     ) -> Self {
-        let (config, summary, received) = Default::default();
         Self {
             cluster,
             dashboard,
@@ -69,14 +70,13 @@ impl Collector {
             authority,
             member,
             rehearsal,
-            config,
+            config: ConfigTracker::default(),
             inventory: InventoryTracker::new(state_dir),
             clocks: Clocks::default(),
             ledger: Ledger::default(),
-            summary,
-            annexes: Annexes::default(),
-            shared: SharedSummary::default(),
-            received,
+            summary: ClusterSummary::default(),
+            published: PublishedSummary::default(),
+            received: BTreeMap::new(),
         }
     }
 
@@ -85,8 +85,8 @@ impl Collector {
         self.is_ready.then_some(&self.dashboard)
     }
 
-    pub(super) fn update(&mut self, observation: Observation, findings: Findings, store: &Store) {
-        let Observation {
+    pub(super) fn update(&mut self, observation: LocalObservation, findings: Findings, store: &Store) {
+        let LocalObservation {
             mut membership,
             mut status,
             window,
@@ -100,9 +100,9 @@ impl Collector {
         status.disk_full = store.is_disk_full();
         status.member_error = self.exchange.member_error();
         status.problems = [self.problems(now_ms), std::mem::take(&mut status.problems)].concat();
-        ReportedProblem::limit(&mut status.problems);
+        ClusterProblem::limit(&mut status.problems);
         let mut is_news = window.is_some() || has_health_changed(&self.summary.status, &status);
-        let kinds = |status: &Status| Vec::from_iter(status.problems.iter().map(|problem| problem.kind));
+        let kinds = |status: &ClusterStatus| Vec::from_iter(status.problems.iter().map(|problem| problem.kind));
         is_news |= kinds(&self.summary.status) != kinds(&status);
         self.summary.status.set(status);
         if let Some((catalog, sources, compiled)) = catalog {
@@ -110,16 +110,15 @@ impl Collector {
             is_news |= self.summary.catalog.set(catalog);
             is_news |= self.summary.config.set(self.config.describe(sources, &compiled.diagnostics, now_ms));
         }
-        is_news |= self.annexes.inventory.set(self.inventory.current());
-        is_news |= self.annexes.authority_faults.set(self.authority.faults());
+        is_news |= self.summary.inventory.set(self.inventory.current());
         let rehearsal = self.rehearsal.summary();
-        is_news |= !rehearsal.is_same(&self.annexes.rehearsal) && *rehearsal != *self.annexes.rehearsal;
-        self.annexes.rehearsal = rehearsal;
+        is_news |= !rehearsal.is_same(&self.summary.rehearsal) && *rehearsal != *self.summary.rehearsal;
+        self.summary.rehearsal = rehearsal;
         let ingresses = findings.ingresses;
-        is_news |= !ingresses.hosts.is_same(&self.annexes.public_hosts);
-        self.annexes.public_hosts = ingresses.hosts;
-        is_news |= *ingresses.zone != *self.annexes.public_dns;
-        self.annexes.public_dns = ingresses.zone;
+        is_news |= !ingresses.hosts.is_same(&self.summary.public_hosts);
+        self.summary.public_hosts = ingresses.hosts;
+        is_news |= *ingresses.zone != *self.summary.public_dns;
+        self.summary.public_dns = ingresses.zone;
         processes.push(self.member.borrow().clone());
         let trust = self.authority.describe(window.as_ref(), &trusted_roots, &processes, &self.summary.trust, now_ms);
         is_news |= has_trust_changed(&self.summary.trust, &trust);
@@ -133,8 +132,7 @@ impl Collector {
             self.publish();
         }
         self.dashboard.set_offline(findings.offline);
-        self.dashboard.set_summary(&self.cluster, self.summary.clone(), now_ms);
-        self.dashboard.set_annexes(&self.cluster, self.annexes.clone());
+        self.dashboard.insert_summary(&self.cluster, self.summary.clone(), now_ms);
         self.receive(&membership.members);
         self.rehearsal.synchronize(&mut self.dashboard);
         let details = self.exchange.member().borrow().clone();
@@ -149,14 +147,14 @@ impl Collector {
     }
 
     fn publish(&mut self) {
-        let bytes = self.shared.update_with(&self.summary, &self.annexes).encode_with(&self.annexes);
+        let bytes = self.published.update(&self.summary).encode();
         if let Err(error) = self.exchange.publish(bytes.into()) {
             tracing::warn!(%error, "other clusters do not get the summary of this one");
         }
     }
 
-    /// Returns what the local member reports, and the wrong clocks.
-    fn problems(&mut self, now_ms: u64) -> Vec<ReportedProblem> {
+    /// Returns what the local member reports, the wrong clocks, and the faults of the certificate authority.
+    fn problems(&mut self, now_ms: u64) -> Vec<ClusterProblem> {
         let local = self.cluster.as_str();
         let details = self.exchange.member().borrow().clone().unwrap_or_default();
         // The member's last contact with itself is the time of its clock.
@@ -165,6 +163,7 @@ impl Collector {
         }
         let mut problems: Vec<_> = details.problems.iter().map(member_problem).collect();
         problems.extend(self.clocks.problems(local, now_ms));
+        problems.extend(self.authority.faults());
         problems
     }
 
@@ -205,7 +204,7 @@ fn has_trust_changed(old: &summary::Trust, new: &summary::Trust) -> bool {
     old.trusted != new.trusted || old.domain.roots != new.domain.roots || old.unconfirmed.len() > new.unconfirmed.len()
 }
 
-fn has_health_changed(old: &Status, new: &Status) -> bool {
+fn has_health_changed(old: &ClusterStatus, new: &ClusterStatus) -> bool {
     let [old, new] = [old, new].map(|status| {
         status.peers.values().map(|peer| (peer.health, peer.link.state, &peer.link.transport, peer.link.findings.len()))
     });

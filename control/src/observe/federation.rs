@@ -2,7 +2,7 @@
 
 use isthmus_dashboard::{
     api::{Change, Federation, Member, MemberRole, Quorum, Token},
-    summary::ReportedProblem,
+    summary::internal::ClusterProblem,
 };
 use isthmus_wire::federation::{FederationStatus, MemberDetails, MemberProblem, PeerDetails, TokenDetails};
 
@@ -30,8 +30,8 @@ pub(super) fn federation(details: &MemberDetails, clusters: &[isthmus_dashboard:
     }
 }
 
-pub(super) fn member_problem(problem: &MemberProblem) -> ReportedProblem {
-    ReportedProblem {
+pub(super) fn member_problem(problem: &MemberProblem) -> ClusterProblem {
+    ClusterProblem {
         kind: serde_json::from_value(problem.kind.as_str().into()).unwrap_or_default(),
         cluster: Some(problem.cluster.clone()),
         service: None,

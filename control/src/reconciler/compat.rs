@@ -2,4 +2,5 @@
 #![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
 
 mod inputs;
+pub(super) mod observation;
 pub(super) mod wiring;

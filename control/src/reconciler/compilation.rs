@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use isthmus_config::compile::internal::is_missing_address;
-use isthmus_dashboard::summary::ReportedProblem;
+use isthmus_dashboard::summary::internal::ClusterProblem;
 use isthmus_mesh::statement::annex::Annex;
 
 use super::{
@@ -171,7 +171,7 @@ impl Reconciler {
     }
 
     /// Names the namespace of which proxies lack the most resources.
-    pub(super) fn resource_limit_problem(&self) -> Option<ReportedProblem> {
+    pub(super) fn resource_limit_problem(&self) -> Option<ClusterProblem> {
         let (namespace, count) = self.snapshot_cache.left_out().iter().max_by_key(|(_, count)| **count)?;
         let cluster = &self.settings.cluster;
         let text = format!(

@@ -29,6 +29,7 @@ impl Reconciler {
             Message::ClaimSwitchover(request, reply) => _ = reply.send(self.claim_switchover(&request)),
             Message::SwitchOver(step, reply) => _ = reply.send(self.switch_over(step)),
             Message::EndSingleActive(request, reply) => _ = reply.send(self.end_single_active(request)),
+            Message::Observe(reply) => _ = reply.send(self.observe()),
             Message::ListSwitchovers(reply) => _ = reply.send(self.failover.single_active.states()),
             Message::ListFailover(reply) => _ = reply.send(self.whole_failover_rows()),
             Message::ListCalls(reply) => _ = reply.send(self.call_store.memory.to_saved()),
@@ -110,7 +111,6 @@ impl Reconciler {
                 let _ = reply.send(self.rows(&LargeTable::ALL));
             }
             Input::ListTables(large, reply) => drop(reply.send(self.rows(large.as_slice()))),
-            Input::Observe(reply) => drop(reply.send(self.observe())),
             Input::CancelOperation(name, request, reply) => {
                 let cancelled = self.cancel_operation(&name, request);
                 self.respond_when_saved(reply, cancelled);

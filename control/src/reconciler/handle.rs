@@ -20,7 +20,7 @@ use prost::Message as _;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    EventHub, Input, Observation, ReplicaState,
+    EventHub, Input, LocalObservation, ReplicaState,
     message::{Message, Queue},
     outputs::Subscriptions,
     snapshot_cache::Snapshot,
@@ -198,8 +198,8 @@ impl Handle {
     }
 
     /// Returns what is new for the dashboard; `None` before the first compilation, or if the reconciler has stopped.
-    pub async fn observe(&self) -> Option<Observation> {
-        self.ask(Input::Observe).await?
+    pub(crate) async fn observe_locally(&self) -> Option<LocalObservation> {
+        self.ask(Message::Observe).await?
     }
 
     /// Returns the small tables of `/api/*`, and at most one large table; `None` if the reconciler has stopped.

@@ -4,7 +4,7 @@ mod loss;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use isthmus_dashboard::summary::ReportedProblem;
+use isthmus_dashboard::summary::internal::ClusterProblem;
 use isthmus_mesh::{
     failover::inheritance::{Administration, Inheritance, internal::restore},
     failover_policy::PublishedPolicy,
@@ -123,7 +123,7 @@ impl Reconciler {
     }
 
     /// Names the policies that were in the store, and could not be restored.
-    pub(super) fn lost_policies_problem(&self) -> Option<ReportedProblem> {
+    pub(super) fn lost_policies_problem(&self) -> Option<ClusterProblem> {
         let lost = self.inherited.loss.lost();
         if lost.is_empty() {
             return None;
@@ -143,7 +143,7 @@ impl Reconciler {
     }
 
     /// Says which policies a restart or a new cluster would lack.
-    pub(super) fn inheritance_problem(&self) -> Option<ReportedProblem> {
+    pub(super) fn inheritance_problem(&self) -> Option<ClusterProblem> {
         let cluster = &self.settings.cluster;
         let InheritedPolicies { store, inheritance, unpublished, unstored, .. } = &self.inherited;
         // A store that was never read may have any policy.

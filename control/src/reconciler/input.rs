@@ -1,6 +1,7 @@
 //! The released inputs of the reconciler, which travel as one kind of its messages.
 //!
-//! Control itself no longer sends `ListRows`, `StartOperation`, `RecordStore`, `StoredRecords`, `ListSwitchovers` and `SwitchOver`.
+//! Control itself no longer sends `ListRows`, `Observe`, `StartOperation`, `RecordStore`, `StoredRecords`,
+//! `ListSwitchovers` and `SwitchOver`.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use isthmus_wire::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 
-use super::{observation::Observation, settings::ResolvedAddresses};
+use super::settings::ResolvedAddresses;
 use crate::{
     api::{
         CancelRequest, Cancelled, LargeTable, PublisherStatus, Rows, Scenario, ServiceForecast, SkipRequest, Skipped,
@@ -148,7 +149,8 @@ pub enum Input {
     /// A request for the small tables, and at most one large table.
     ListTables(Option<LargeTable>, oneshot::Sender<Rows>),
     /// A request for the dashboard's view of this cluster.
-    Observe(oneshot::Sender<Option<Observation>>),
+    #[cfg_attr(clippy, expect(deprecated, reason = "a released variant keeps its type, and only `compat` handles it"))]
+    Observe(oneshot::Sender<Option<super::Observation>>),
     /// A request for the operators of this cluster.
     ListOperators(oneshot::Sender<Vec<ClusterName>>),
     /// An operator starts an operation.

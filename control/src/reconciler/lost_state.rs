@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use isthmus_dashboard::{api::ProblemKind, summary::ReportedProblem};
+use isthmus_dashboard::{api::overview::ProblemKind, summary::internal::ClusterProblem};
 use isthmus_mesh::{failover::inheritance::Inheritance, name::ClusterName};
 use isthmus_runtime::disk;
 
@@ -27,7 +27,7 @@ const FILES: [(&str, &str, &str); 2] = [
 ];
 
 /// Returns a problem for each loss in the state directory of a cluster.
-pub(super) fn problems(cluster: &ClusterName, directory: &Path) -> Vec<ReportedProblem> {
+pub(super) fn problems(cluster: &ClusterName, directory: &Path) -> Vec<ClusterProblem> {
     let problem = |(file, loss, remedy): (&str, &str, &str)| {
         let path = directory.join(file);
         let damaged =
@@ -42,8 +42,8 @@ pub(super) fn problems(cluster: &ClusterName, directory: &Path) -> Vec<ReportedP
 }
 
 /// Returns a problem of a cluster that goes on serving.
-pub(super) fn degraded(cluster: &ClusterName, text: String, remedy: String) -> ReportedProblem {
-    ReportedProblem { kind: ProblemKind::Degraded, cluster: Some(cluster.to_string()), service: None, text, remedy }
+pub(super) fn degraded(cluster: &ClusterName, text: String, remedy: String) -> ClusterProblem {
+    ClusterProblem { kind: ProblemKind::Degraded, cluster: Some(cluster.to_string()), service: None, text, remedy }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use isthmus_api::{ClaimRequest, EndRequest, SwitchoverState, SwitchoverStep, internal::WholeFailoverRow};
-use isthmus_dashboard::summary::{ReportedProblem, internal::IngressParts};
+use isthmus_dashboard::summary::internal::{ClusterProblem, IngressParts};
 use isthmus_mesh::{
     failover::inheritance::Inheritance,
     name::ClusterName,
@@ -15,7 +15,7 @@ use isthmus_mesh::{
 use isthmus_wire::federation::MemberRecord;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Input, RehearsalInputs};
+use super::{Input, LocalObservation, RehearsalInputs};
 use crate::{
     api::{StartRequest, Started},
     call_memory::SavedCalls,
@@ -35,7 +35,7 @@ pub(crate) enum Message {
     /// The addresses in the status of the ingress's Service have changed.
     IngressAddresses(Option<Target>),
     /// What is wrong with the mesh's block in the cluster's DNS.
-    DnsProblem(Option<ReportedProblem>),
+    DnsProblem(Option<ClusterProblem>),
     /// The join entries of the clusters that have ever rotated their federation key have changed.
     RotatedMembers(BTreeMap<ClusterName, MemberRecord>),
     /// The inherited policies in the card that the federation holds of this cluster.
@@ -58,6 +58,8 @@ pub(crate) enum Message {
     SwitchOver(SwitchoverStep, Outcome<Decision>),
     /// An operator lets all clusters serve a service again.
     EndSingleActive(EndRequest, Outcome<Decision>),
+    /// A request for the dashboard's view of this cluster.
+    Observe(oneshot::Sender<Option<LocalObservation>>),
     /// A request for the single-active services.
     ListSwitchovers(oneshot::Sender<Vec<SwitchoverState>>),
     /// A request for the rows of `/api/failover`.

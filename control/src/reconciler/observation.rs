@@ -17,8 +17,10 @@ use std::{
 use isthmus_dashboard::{
     Member, Membership, RunningOperation,
     api::{Health, Link, LinkState, ProxyCount, RefusedConnection},
-    summary::ReportedProblem,
-    summary::{Catalog, OpenConnections, Peer, Status, Traffic},
+    summary::{
+        Catalog, OpenConnections, Peer, Traffic,
+        internal::{ClusterProblem, ClusterStatus},
+    },
 };
 use isthmus_mesh::{
     failover::failure_detector::{HEARTBEAT_TIMEOUT, PATH_TIMEOUT},
@@ -42,23 +44,23 @@ const VOTER_PROPERTY: &str = "voter.isthmus.dev";
 
 /// The local cluster at one moment.
 #[derive(Debug)]
-pub struct Observation {
+pub(crate) struct LocalObservation {
     /// The clusters and operations, without the federation.
-    pub membership: Membership,
+    pub(crate) membership: Membership,
     /// The proxies and the other clusters.
-    pub status: Status,
+    pub(crate) status: ClusterStatus,
     /// The window that has just ended.
-    pub window: Option<Window>,
+    pub(crate) window: Option<Window>,
     /// The services, if they may have changed, with what they were compiled from and to.
-    pub catalog: Option<(Catalog, SourceSnapshot, Arc<Compiled>)>,
+    pub(crate) catalog: Option<(Catalog, SourceSnapshot, Arc<Compiled>)>,
     /// The bytes that gateways have reported since the last observation.
-    pub transfers: Vec<TransferReport>,
+    pub(crate) transfers: Vec<TransferReport>,
     /// The new events of operations.
-    pub operation_events: Vec<Event>,
+    pub(crate) operation_events: Vec<Event>,
     /// The fingerprints of the roots that proxies and gateways are sent.
-    pub trusted_roots: Vec<u64>,
+    pub(crate) trusted_roots: Vec<u64>,
     /// What each of them has confirmed.
-    pub processes: Vec<Process>,
+    pub(crate) processes: Vec<Process>,
 }
 
 /// What proxies and gateways have reported within a window.
@@ -82,7 +84,7 @@ pub(super) struct Observed {
     open_connections: OpenConnections,
     peers: BTreeMap<ClusterName, Peer>,
     /// What is wrong with the mesh's block in the cluster's DNS.
-    pub(super) dns_problem: Option<ReportedProblem>,
+    pub(super) dns_problem: Option<ClusterProblem>,
     /// The number of the next event of the history.
     next_event: u64,
 }
@@ -101,7 +103,7 @@ impl Observed {
 
 impl Reconciler {
     /// Returns `None` before the first compilation.
-    pub(super) fn observe(&mut self) -> Option<Observation> {
+    pub(super) fn observe(&mut self) -> Option<LocalObservation> {
         self.outputs.snapshots.borrow().as_ref()?;
         let (at, rows) = (self.timestamps(), self.member_rows());
         let window = self.end_window(at.unix_ms);
@@ -113,7 +115,7 @@ impl Reconciler {
         let members = rows.into_iter().map(|(name, row)| self.member(name, row)).collect();
         let (mesh, operations) = (self.settings.mesh.to_string(), self.running_operations(at.now));
         let catalog = self.catalog_if_due();
-        Some(Observation {
+        Some(LocalObservation {
             membership: Membership { mesh, members, operations, federation: None, rollouts: self.rollouts.reports() },
             status: self.status(),
             window,
@@ -200,11 +202,11 @@ impl Reconciler {
         (!is_offline).then_some(peer)
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> ClusterStatus {
         let connected = |role| self.clients.iter().filter(move |client| client.connected && client.role == role);
         let is_in_sync = |client: &&Client| self.clients.is_in_sync(client);
         let in_sync = Some(connected(Role::Proxy).filter(is_in_sync).count() as u32);
-        Status {
+        ClusterStatus {
             uptime_ms: self.now_ms(),
             proxies: ProxyCount { in_sync, total: connected(Role::Proxy).count() as u32 },
             gateways: connected(Role::Gateway).map(|gateway| gateway.name.clone()).collect(),
@@ -213,11 +215,11 @@ impl Reconciler {
             open_connections: self.observed.open_connections.clone(),
             problems: self.reported_problems(),
             // The collector knows the state of the disk and of the member.
-            ..Status::default()
+            ..ClusterStatus::default()
         }
     }
 
-    fn reported_problems(&self) -> Vec<ReportedProblem> {
+    fn reported_problems(&self) -> Vec<ClusterProblem> {
         let directory = self.state_files.failover.path().parent();
         let lost = directory.map(|directory| super::lost_state::problems(&self.settings.cluster, directory));
         let mut problems = self.failover.single_active.problems();

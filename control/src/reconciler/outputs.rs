@@ -19,7 +19,7 @@ use crate::{
     rollouts::{Answers, server::AnswerReceiver},
 };
 
-/// What the observer reads beside each [`super::Observation`].
+/// What the observer reads beside each [`super::LocalObservation`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Findings {
     /// The hosts of the local ingresses, and this cluster's part of a public zone.

@@ -1,8 +1,8 @@
 //! Says why a single-active service is not served, or may have two writers, and what to do about it.
 
 use isthmus_dashboard::{
-    api::ProblemKind::{self, NoActiveCluster, StandbyOpen, TwoPrimaries},
-    summary::ReportedProblem,
+    api::overview::ProblemKind::{self, NoActiveCluster, StandbyOpen, TwoPrimaries},
+    summary::internal::ClusterProblem,
 };
 use isthmus_mesh::{
     name::{ClusterName, ServiceName},
@@ -23,7 +23,7 @@ pub(super) struct Situation<'a> {
 }
 
 impl Situation<'_> {
-    pub(super) fn problems(&self) -> Vec<ReportedProblem> {
+    pub(super) fn problems(&self) -> Vec<ClusterProblem> {
         let Self { service, cluster, arbiter, facts, .. } = *self;
         // The record outlives an application that was removed, which no client misses.
         if facts.policy.is_none() && !facts.has_service && !facts.members.values().any(|member| member.has_service) {
@@ -39,7 +39,7 @@ impl Situation<'_> {
         problems
     }
 
-    pub(super) fn beyond_limit(&self) -> ReportedProblem {
+    pub(super) fn beyond_limit(&self) -> ClusterProblem {
         let Self { service, cluster, .. } = *self;
         let text = format!(
             "{service} gets no active cluster, because {MAX_DECISIONS} services of {} have one, which is the limit",
@@ -61,7 +61,7 @@ impl Situation<'_> {
         })
     }
 
-    fn second_primaries(&self) -> Vec<ReportedProblem> {
+    fn second_primaries(&self) -> Vec<ClusterProblem> {
         let Self { service, cluster, arbiter, facts, .. } = *self;
         let active = &arbiter.record().active;
         let mut problems = vec![];
@@ -85,7 +85,7 @@ impl Situation<'_> {
         problems
     }
 
-    fn open_standbys(&self) -> Vec<ReportedProblem> {
+    fn open_standbys(&self) -> Vec<ClusterProblem> {
         let Self { service, cluster, arbiter, facts, .. } = *self;
         let mut problems = vec![];
         for (peer, member) in &facts.members {
@@ -115,7 +115,7 @@ impl Situation<'_> {
     }
 
     /// Explains why this cluster does not serve, although the record names it.
-    fn why_closed(&self) -> Option<ReportedProblem> {
+    fn why_closed(&self) -> Option<ClusterProblem> {
         let Self { service, cluster, arbiter, facts, .. } = *self;
         let abort = self.command("--abort");
         if let Some(doubt) = arbiter.doubt(facts).filter(|_| facts.may_decide && !arbiter.is_serving()) {
@@ -158,7 +158,7 @@ impl Situation<'_> {
         }
     }
 
-    fn why_unreachable(&self) -> Option<ReportedProblem> {
+    fn why_unreachable(&self) -> Option<ClusterProblem> {
         let Self { service, arbiter, facts, .. } = *self;
         let active = &arbiter.record().active;
         let member = facts.members.get(active);
@@ -196,8 +196,8 @@ impl Situation<'_> {
         format!("`isthmus switchover {}.{} {options}`", self.service.name(), self.service.namespace())
     }
 
-    fn problem(&self, kind: ProblemKind, cluster: &ClusterName, text: String, remedy: &str) -> ReportedProblem {
+    fn problem(&self, kind: ProblemKind, cluster: &ClusterName, text: String, remedy: &str) -> ClusterProblem {
         let service = Some(self.service.to_string());
-        ReportedProblem { kind, cluster: Some(cluster.to_string()), service, text, remedy: remedy.to_owned() }
+        ClusterProblem { kind, cluster: Some(cluster.to_string()), service, text, remedy: remedy.to_owned() }
     }
 }

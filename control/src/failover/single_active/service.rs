@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use isthmus_api::{ClaimRequest, SwitchoverRow, SwitchoverState, SwitchoverStep};
 use isthmus_config::compile::Resources;
-use isthmus_dashboard::summary::ReportedProblem;
+use isthmus_dashboard::summary::internal::ClusterProblem;
 use isthmus_mesh::{
     model::{Fence, Resource},
     name::{ClusterName, EndpointId, ServiceName},
@@ -205,11 +205,11 @@ impl Service {
         state
     }
 
-    pub(super) fn problems(&self) -> Vec<ReportedProblem> {
+    pub(super) fn problems(&self) -> Vec<ClusterProblem> {
         self.limit_problem().map_or_else(|| self.situation().problems(), |problem| vec![problem])
     }
 
-    pub(super) fn limit_problem(&self) -> Option<ReportedProblem> {
+    pub(super) fn limit_problem(&self) -> Option<ClusterProblem> {
         (self.is_beyond_limit && !self.is_decided()).then(|| self.situation().beyond_limit())
     }
 

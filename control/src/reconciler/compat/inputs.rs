@@ -23,12 +23,24 @@ impl Queue for InputQueue {
             let input = match message {
                 Message::Input(input) => input,
                 Message::StartOperation { request, reply, .. } => Input::StartOperation(request, reply),
+                Message::Observe(reply) => Input::Observe(converting(reply)),
                 // No input has the other messages. They serve features that such a program does not know.
                 _ => return,
             };
             let _ = self.0.send(input).await;
         })
     }
+}
+
+/// Returns a sender whose response is converted, and then sent to `reply`.
+fn converting<A, B>(reply: oneshot::Sender<Option<B>>) -> oneshot::Sender<Option<A>>
+where
+    A: Into<B> + Send + 'static,
+    B: Send + 'static,
+{
+    let (sender, response) = oneshot::channel::<Option<A>>();
+    tokio::spawn(async move { reply.send(response.await.ok()?.map(Into::into)).ok() });
+    sender
 }
 
 /// The receiving end of a program's channel.
@@ -79,6 +91,7 @@ impl Converter {
                 });
                 Message::ListSwitchovers(sender)
             }
+            Input::Observe(reply) => Message::Observe(converting(reply)),
             Input::SwitchOver(request, reply) => {
                 let (sender, outcome) = oneshot::channel();
                 let message = Message::SwitchOver(request.into(), sender);

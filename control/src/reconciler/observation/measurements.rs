@@ -276,7 +276,8 @@ mod tests {
         assert_eq!(counts(&home).attempts_ended, 75 + MAX_DECLINES as u64);
         let mut flows = FlowTable::default();
         for (cluster, load) in [("east", home), ("west", abroad)] {
-            flows.add(FlowKey { caller: "shop/web", service: "shop/cart", cluster }, &counts(&load), || true);
+            let key = FlowKey { caller: "shop/web", service: "shop/cart", cluster };
+            flows.record(FlowCounts::new(key, &counts(&load)), || true);
         }
         assert_eq!(spilled_parts(&flows.finish(5000))["shop/cart"], [("west".to_owned(), 0.25)].into());
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use isthmus_dashboard::{api::ProblemKind, summary::ReportedProblem};
+use isthmus_dashboard::{api::overview::ProblemKind, summary::internal::ClusterProblem};
 use isthmus_kubernetes::{
     Client,
     coredns::{CorednsConfig, Stage, WITHDRAWN, files::Files},
@@ -30,7 +30,7 @@ pub(super) async fn report(
         // After an error the last report stays. The leader logs why the ConfigMap cannot be read.
         if let Ok(config_map) = result {
             let is_withdrawn = Files::new(&config, config_map.as_slice()).stage() == Some(Stage::Withdrawn);
-            let problem = is_withdrawn.then(|| ReportedProblem {
+            let problem = is_withdrawn.then(|| ClusterProblem {
                 kind: ProblemKind::Degraded,
                 cluster: Some(cluster.to_string()),
                 service: None,
