@@ -34,7 +34,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
             }
             process::prepare("control", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
-                Ok(isthmus_control::run_with(config, options, drain).await?)
+                Ok(isthmus_control::internal::serve(config, options, drain).await?)
             })
         }
         RoleCommand::Federation(args) => {
