@@ -1,15 +1,14 @@
 //! Chooses the published statements that go into the next log entry.
 
-mod budget;
 mod pending;
 
 use isthmus_wire::federation::SignedStatement;
 use prost::Message;
 
-pub use self::{
-    budget::{MIN_CHANGES, changes_due},
-    pending::Pending,
-};
+pub use self::pending::Pending;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::batch::{MIN_CHANGES, changes_due};
 use crate::config::MAX_PART_SIZE;
 
 /// The largest number of statements in one log entry.

@@ -141,7 +141,9 @@ impl MemberService for Service {
         let (sender, events) = mpsc::channel(WATCH_QUEUE);
         let member = Arc::clone(&self.0);
         let parts_for = accepts_parts.then(|| member.cluster().to_owned());
-        tokio::spawn(async move { watcher::stream(&member.store, revision, history, parts_for, sender).await });
+        tokio::spawn(
+            async move { watcher::internal::stream(&member.store, revision, history, parts_for, sender).await },
+        );
         Ok(Response::new(self.until_withdrawn(ReceiverStream::new(events).map(Ok))))
     }
 }

@@ -18,15 +18,25 @@ use std::time::{Duration, SystemTime};
 pub use isthmus_base::membership::MAX_CLUSTERS;
 
 pub(crate) use self::joiner::wait_until_in_step;
+pub(crate) use self::{discovery::reveal_token, issue::issue_token_for};
 pub use self::{
-    check::check_request,
     fleet::follow_config,
-    issue::issue_token,
-    issuer::{admit_joiner, check_clock, join_response, member_record},
+    issuer::{admit_joiner, check_clock, member_record},
     joiner::{Redeemed, membership_history, redeem_token},
 };
-pub(crate) use self::{discovery::reveal_token, issue::issue_token_for};
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::join::{check_request, issue_token, join_response};
 use crate::error::Refusal;
+
+/// The pure steps of an issuer, for the simulation of a federation. They may change.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::{
+        check::{Claim, check_claim},
+        issuer::response_once_redeemed,
+    };
+}
 
 /// The header of a join request with the time of the new cluster, in Unix seconds. Older releases do not send it.
 pub const CLOCK_HEADER: &str = "isthmus-clock";

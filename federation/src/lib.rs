@@ -28,12 +28,14 @@
 //! | [`problems`] | What the member reports to `isthmus status` and `isthmus check` |
 //! | [`backup`] | The file of a backup |
 //! | [`grpc`], [`admin`] | The gRPC service, and the HTTP routes for operators |
+//! | `compat` | The forms of earlier releases, which the member itself does not use |
 
 mod address_hints;
 pub mod admin;
 pub mod backup;
 pub mod batch;
 mod blocking;
+mod compat;
 mod config;
 mod dialer;
 mod error;

@@ -13,9 +13,10 @@
 //! | [`peer`] | a light peer: its keys, its join, its gateway and its statements |
 //! | [`session`] | its session with a real member |
 //! | [`mirror`] | turns what a real cluster publishes into what a peer publishes |
-//! | [`peers`] | all peers together |
+//! | [`peers`], [`budget`] | all peers together; how often peers of release 0.4.0 write to the log |
 //! | [`network`], [`usage`] | the network namespace with its counters; the figures |
 
+mod budget;
 mod mirror;
 mod network;
 mod peer;

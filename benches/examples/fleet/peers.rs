@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use crate::{
-    mirror,
+    budget, mirror,
     peer::Peer,
     real::Cluster,
     session::{EndpointWrites, Session, Shared},
@@ -137,7 +137,7 @@ impl Peers {
         match *self.shared.endpoint_writes.lock() {
             EndpointWrites::AtOnce => waiting,
             EndpointWrites::ByBudget => {
-                batch::changes_due(waiting, self.all.len() as u32 + 1, Duration::from_secs(seconds.into()))
+                budget::changes_due(waiting, self.all.len() as u32 + 1, Duration::from_secs(seconds.into()))
             }
             EndpointWrites::Never => 0,
         }
@@ -146,7 +146,7 @@ impl Peers {
     /// Returns the seconds between two writes of a peer that changes one endpoint a second, if it writes at all.
     fn log_interval(&self) -> Option<u32> {
         let writes = *self.shared.endpoint_writes.lock();
-        let is_due = |seconds: &u32| self.changes_due(batch::MIN_CHANGES.min(*seconds as usize), *seconds) > 0;
+        let is_due = |seconds: &u32| self.changes_due(budget::MIN_CHANGES.min(*seconds as usize), *seconds) > 0;
         match writes {
             EndpointWrites::AtOnce => Some(1),
             EndpointWrites::ByBudget => (1..u32::MAX).find(is_due),
@@ -158,7 +158,7 @@ impl Peers {
     /// sees as many writes to the log as the steady state has.
     pub fn warm_up(&self, seconds: u32) -> Result<()> {
         let Some(interval) = self.log_interval() else { return Ok(()) };
-        let written = self.changes_due(batch::MIN_CHANGES.min(interval as usize), interval) as u32;
+        let written = self.changes_due(budget::MIN_CHANGES.min(interval as usize), interval) as u32;
         for publisher in self.all.iter().filter(|publisher| publisher.turn(interval) < seconds) {
             (publisher.turn(interval) + 1..written).try_for_each(|_| self.add_endpoint(publisher))?;
         }

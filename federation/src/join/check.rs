@@ -20,7 +20,7 @@ use crate::{
 
 /// The ground on which a cluster is admitted.
 #[derive(Debug, PartialEq)]
-pub(super) enum Claim {
+pub enum Claim {
     /// It has an unused token for its name.
     OwnToken,
     /// It is new, and within the limits of a shared token.
@@ -29,23 +29,13 @@ pub(super) enum Claim {
     Member(Box<MemberRecord>),
 }
 
-/// Checks a join request before anything is written. `now` is in Unix seconds.
+/// Checks a join request before anything is written, and returns the ground for the admission.
+/// `now` is in Unix seconds.
 ///
 /// # Errors
 /// Fails if the token is unknown, expired, used up, for another cluster or from another issuer, if its secret is wrong,
 /// if the mesh is full, or if the new cluster has the same certificate authority as a member.
-pub fn check_request(
-    state: &State,
-    local_cluster: &str,
-    mesh: &str,
-    request: &JoinRequest,
-    now: u64,
-) -> Result<(), Refusal> {
-    check_claim(state, local_cluster, mesh, request, now).map(drop)
-}
-
-/// As [`check_request`], and returns the ground for the admission.
-pub(super) fn check_claim(
+pub fn check_claim(
     state: &State,
     local_cluster: &str,
     mesh: &str,

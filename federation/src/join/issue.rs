@@ -15,15 +15,10 @@ use crate::{
 /// Every member keeps the tokens of all clusters, and sends them to each new member. So many are about 4 MB.
 const MAX_UNUSED_TOKENS: usize = 10_000;
 
-/// Issues a join token for a cluster, and returns it as text.
+/// Issues a join token for at most `max_clusters` of the clusters with these names, and returns it as text.
 ///
 /// # Errors
-/// Fails if this member belongs to no mesh or has no address, if the name is invalid, or if there is no quorum.
-pub async fn issue_token(member: &Member, cluster: &str, ttl: Duration) -> Result<String, Refusal> {
-    issue_token_for(member, &cluster.parse()?, None, ttl).await
-}
-
-/// As [`issue_token`], for at most `max_clusters` of the clusters with these names.
+/// Fails if this member belongs to no mesh or has no address, or if there is no quorum.
 pub(crate) async fn issue_token_for(
     member: &Member,
     names: &ClusterNames,

@@ -39,7 +39,7 @@ pub fn check_clock(headers: &tonic::metadata::MetadataMap) -> Result<(), Refusal
 /// Admits a cluster that redeems a token of this member.
 ///
 /// # Errors
-/// Fails if [`super::check_request`] does, or if there is no quorum.
+/// Fails if the check of the request does, or if there is no quorum.
 pub async fn admit_joiner(member: &Arc<Member>, request: JoinRequest) -> Result<JoinResponse, Refusal> {
     // Only a request with a valid token gets to wait for the lock.
     check(member, &request)?;
@@ -153,11 +153,7 @@ pub fn member_record(request: &JoinRequest, issuer: &str, raft_id: u64) -> Membe
 /// Returns the response to a join request once the log has the new member. A repeated request with the same key gets
 /// the same response.
 #[must_use]
-pub fn join_response(state: &State, request: &JoinRequest) -> Option<JoinResponse> {
-    response_once_redeemed(state, &request.token_id, request)
-}
-
-fn response_once_redeemed(state: &State, token: &str, request: &JoinRequest) -> Option<JoinResponse> {
+pub fn response_once_redeemed(state: &State, token: &str, request: &JoinRequest) -> Option<JoinResponse> {
     let redeemer = state.token(token)?.redeemed_by.as_ref()?;
     let member = state.member(&request.cluster)?;
     (redeemer.0 == request.federation_key && member.federation_key == redeemer.0)

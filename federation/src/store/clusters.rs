@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use isthmus_types::statement::{Content, TrustBundle};
 use isthmus_wire::federation::{MemberRecord, SignedStatement};
 
-use super::{BUNDLE_KEY, CLUSTER_INFO_KEY, PublishedAddresses, StatementStore};
+use super::{BUNDLE_KEY, PublishedAddresses, StatementStore};
 
 /// Returns the roots in a trust bundle, if it is for the cluster's own trust domain.
 fn roots_from_bundle(statement: &SignedStatement, record: &MemberRecord) -> Option<Vec<Vec<u8>>> {
@@ -33,12 +33,6 @@ impl StatementStore {
     pub(crate) fn clusters_before_repair(&self) -> Vec<String> {
         let inner = self.inner.lock();
         inner.cards.iter().filter(|(_, card)| card.is_before_repair).map(|(cluster, _)| cluster.clone()).collect()
-    }
-
-    /// Returns the latest cluster information of each cluster.
-    #[must_use]
-    pub fn cluster_infos(&self) -> Vec<SignedStatement> {
-        self.clusters().iter().filter_map(|cluster| self.statement(cluster, CLUSTER_INFO_KEY)).collect()
     }
 
     /// Returns the root certificates of a member's trust domain, in DER. They come from its latest trust bundle, or

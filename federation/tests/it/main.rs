@@ -9,6 +9,7 @@
 )]
 
 mod bootstrap;
+mod compat;
 mod members;
 mod simulation;
 mod state;

@@ -2,6 +2,7 @@
 //! older copies or lost.
 
 mod carriers;
+mod compat;
 mod departures;
 mod endpoints;
 mod fleets;

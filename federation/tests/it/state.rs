@@ -1,5 +1,6 @@
 //! The replicated state accepts only what its author signed, and each token admits one key.
 
+mod compat;
 mod extensions;
 mod pending;
 mod pruning;
@@ -8,7 +9,7 @@ mod rotation;
 mod takeovers;
 
 use isthmus_federation::{
-    join,
+    join::internal::check_claim,
     state::{Blob, Command, CommandResponse, Generation, MembershipChange, State},
     token,
 };
@@ -337,7 +338,7 @@ fn a_cluster_that_shares_a_ca_key_with_a_member_cannot_join() {
             ..JoinRequest::default()
         };
         west.key.sign_join_request(&mut request);
-        join::check_request(&state, "east", "mesh", &request, 1)
+        check_claim(&state, "east", "mesh", &request, 1)
     };
     let refused = check(&one).unwrap_err().to_string();
     assert!(refused.contains("west and east have the same certificate authority"), "{refused}");

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use isthmus_federation::{store::StatementStore, watcher::stream_events};
+use isthmus_federation::{store::StatementStore, watcher::internal::stream};
 use isthmus_types::statement::{Content, Version};
 use isthmus_wire::federation::{SignedStatement, Snapshot, WatchEvent, watch_event::Event};
 use tokio::sync::mpsc;
@@ -153,7 +153,7 @@ pub async fn watch(mesh: Arc<SimulatedMesh>, at: usize, watcher: Arc<parking_lot
             (watcher.revision, watcher.history.clone())
         };
         let watched = Arc::clone(&member);
-        spawn(async move { stream_events(&watched.store, revision, history, sender).await });
+        spawn(async move { stream(&watched.store, revision, history, None, sender).await });
         let deadline = now() + Duration::from_millis(300 + mesh.random_below(3000));
         while let Some(Some(event)) = timeout(deadline.saturating_sub(now()), events.recv()).await {
             if !member.is_up() {

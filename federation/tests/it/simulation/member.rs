@@ -13,7 +13,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use isthmus_federation::{
     Refusal,
     batch::Pending,
-    join,
+    join::internal::{check_claim, response_once_redeemed},
     log_check::{LogCheck, Owner},
     raft::{
         self,
@@ -290,14 +290,16 @@ impl Member {
     async fn admit_joiner(&self, request: JoinRequest) -> Result<JoinResponse, Refusal> {
         let refused = |error: String| Refusal { error, remedy: String::new() };
         let checked =
-            self.state_machine.with_state(|state| join::check_request(state, self.cluster(), MESH, &request, 0));
+            self.state_machine.with_state(|state| check_claim(state, self.cluster(), MESH, &request, 0).map(drop));
         // An issuer that is behind does not know that a token is used, so the log has to refuse it too.
         checked.or_else(|refusal| if refusal.error.contains("used already") { Ok(()) } else { Err(refusal) })?;
         let next_id = self.state_machine.with_state(|state| state.next_raft_id());
         let join = fixtures::join(&request, self.cluster(), &self.key, next_id);
         self.write(&join).await.map_err(refused)?;
         for _ in 0..200 {
-            if let Some(response) = self.state_machine.with_state(|state| join::join_response(state, &request)) {
+            let response =
+                self.state_machine.with_state(|state| response_once_redeemed(state, &request.token_id, &request));
+            if let Some(response) = response {
                 return Ok(response);
             }
             sleep_ms(10).await;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::statement::{ClusterInfo, annex::Annex};
+use crate::{
+    json_size::json_size,
+    statement::{ClusterInfo, annex::Annex},
+};
 
 const EAST: usize = 0;
 const WEST: usize = 1;

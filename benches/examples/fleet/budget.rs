@@ -1,6 +1,5 @@
-//! The budget by which a member of 0.4.0 writes changes of endpoints to the log.
-//!
-//! It is kept for programs of 0.4.0, and for the benchmark of that release. The member does not use it.
+//! The budget by which a member of 0.4.0 writes changes of endpoints to the log. Light peers keep to it when that release
+//! is measured.
 
 use std::time::Duration;
 
@@ -18,7 +17,6 @@ const MAX_BACKLOG: usize = 1024;
 ///
 /// The peers have these changes already. The leader sends the entries of each member to each other member, so the share
 /// of one member in its budget falls with the square of the peers.
-#[must_use]
 pub fn changes_due(waiting: usize, peers: u32, elapsed: Duration) -> usize {
     if elapsed < COALESCE_PER_PEER.saturating_mul(peers).min(MAX_COALESCE) {
         return 0;
@@ -26,22 +24,4 @@ pub fn changes_due(waiting: usize, peers: u32, elapsed: Duration) -> usize {
     let budget = (elapsed.as_secs_f64() * LEADER_BUDGET / f64::from(peers.max(1)).powi(2)) as usize;
     let excess = waiting.saturating_sub(MAX_BACKLOG);
     if budget < waiting.min(MIN_CHANGES) { excess } else { budget.clamp(excess, waiting) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_small_mesh_and_a_quiet_cluster_write_all_their_changes() {
-        assert_eq!(changes_due(100, 0, Duration::from_millis(200)), 100);
-        assert_eq!([1, 2].map(|seconds| changes_due(300, 2, Duration::from_secs(seconds))), [0, 300]);
-        assert_eq!([59, 60].map(|seconds| changes_due(3, 99, Duration::from_secs(seconds))), [0, 3]);
-    }
-
-    #[test]
-    fn a_busy_cluster_of_a_large_mesh_keeps_to_its_budget_until_its_backlog_is_full() {
-        assert_eq!([60, 313, 314].map(|seconds| changes_due(300, 99, Duration::from_secs(seconds))), [0, 0, 32]);
-        assert_eq!(changes_due(MAX_BACKLOG + 70, 99, MAX_COALESCE), 70);
-    }
 }

@@ -1,0 +1,6 @@
+//! Forms that earlier releases offered and that Isthmus itself no longer uses. They convert, and decide nothing.
+#![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
+
+pub(crate) mod batch;
+pub(crate) mod join;
+pub(crate) mod store;
