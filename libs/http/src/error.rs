@@ -98,7 +98,9 @@ impl BodyError {
 }
 
 mod internal {
-    use super::{Arc, BodyError, Detail, Error};
+    use std::{error::Error, sync::Arc};
+
+    use crate::error::{BodyError, Detail};
 
     #[doc(hidden)]
     impl BodyError {
