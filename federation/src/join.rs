@@ -8,6 +8,8 @@ mod check;
 mod configured_token;
 mod discovery;
 mod fleet;
+#[doc(hidden)]
+pub mod internal;
 mod issue;
 mod issuer;
 mod joiner;
@@ -28,15 +30,6 @@ pub use self::{
 #[allow(deprecated)]
 pub use crate::compat::join::{check_request, issue_token, join_response};
 use crate::error::Refusal;
-
-/// The pure steps of an issuer, for the simulation of a federation. They may change.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::{
-        check::{Claim, check_claim},
-        issuer::response_once_redeemed,
-    };
-}
 
 /// The header of a join request with the time of the new cluster, in Unix seconds. Older releases do not send it.
 pub const CLOCK_HEADER: &str = "isthmus-clock";
