@@ -15,7 +15,10 @@ use isthmus_control::{
     sources::last_valid::{Listing, ValidatedFiles},
 };
 use isthmus_dashboard::api::Range;
-use isthmus_mesh::{single_active::Command, statement::single_active::Record};
+use isthmus_mesh::{
+    single_active::Command,
+    statement::single_active::{Record, Term},
+};
 use isthmus_runtime::{disk::StateFile, drain::Drain, grpc, readiness::Readiness, tls::AllowedPeers};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -118,10 +121,13 @@ async fn a_program_stores_the_records_of_single_active_services_itself() {
     compile(&reconciler, &format!("{SERVICE}\n---\n{policy}")).await;
 
     let tenure = within(requests.wait_for(|request| request.tenure > 0)).await.unwrap().tenure;
-    let record = Record::initial(east());
+    let record = Record { term: Term { forced: 0, step: 3 }, ..Record::initial(east()) };
     let records = Records::from([("shop/cart".parse().unwrap(), record.clone())]);
-    reconciler.send(Input::StoredRecords(StoreResponse { tenure, records: Ok(records.clone()) })).await;
-    within(requests.wait_for(|request| request.wanted.as_ref() == Some(&records))).await.unwrap();
+    reconciler.send(Input::StoredRecords(StoreResponse { tenure, records: Ok(records) })).await;
+    let request = within(requests.wait_for(|request| request.wanted.is_some())).await.unwrap().clone();
+    // A bare record gets its first timeline in the next term.
+    let continued = Record { term: Term { forced: 0, step: 4 }, ..record.clone() };
+    assert_eq!(Vec::from_iter(request.wanted.unwrap().into_values()), [continued]);
 
     let (reply, rows) = oneshot::channel();
     reconciler.send(Input::ListSwitchovers(reply)).await;
