@@ -1,6 +1,8 @@
 //! Programs of earlier releases, which wire the parts of control themselves.
 #![allow(deprecated)]
 
+mod audiences;
+
 use std::{net::TcpListener, sync::Arc};
 
 use isthmus_api::SwitchoverRequest;

@@ -21,6 +21,13 @@ const OLD_INGRESS: &str = "us-west";
 const CURRENT: &str = "eu-west";
 const NAME: &str = "bookinfo.edge.test";
 
+/// The ingress that a name server names.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Answer {
+    Itself,
+    Another,
+}
+
 test_each_release!(
     supported,
     a_drain_moves_visitors_whether_the_control_plane_or_the_ingress_is_older,
@@ -33,16 +40,18 @@ async fn a_drain_moves_visitors_whether_the_control_plane_or_the_ingress_is_olde
     let has_zone = release.is_at_least("0.5.0");
     let mesh = start(release, has_zone).await;
     for cluster in CLUSTERS {
+        let ingress = ingress_of(&mesh, cluster);
         let is_name_server = has_zone || cluster == CURRENT;
-        wait_for_visitors(&mesh, cluster, is_name_server, true).await;
+        // Without a second ingress that reports on the name, a drained one has nowhere to send its visitors.
+        let while_drained = if has_zone { Answer::Another } else { Answer::Itself };
+        wait_for(ingress, 200, is_name_server.then_some(Answer::Itself)).await;
         run(&mesh, &["drain", cluster, "--at", cluster, "--over", "1s", "--for", "1h"]).await;
-        wait_for_visitors(&mesh, cluster, is_name_server, false).await;
-        if is_name_server {
-            let dump = dump(ingress_of(&mesh, cluster)).await;
-            assert!(dump.contains("servedElsewhere"), "the ingress of {cluster} has no withdrawal");
+        wait_for(ingress, 503, is_name_server.then_some(while_drained)).await;
+        if has_zone {
+            assert!(dump(ingress).await.contains("servedElsewhere"), "the ingress of {cluster} has no withdrawal");
         }
         run(&mesh, &["undrain", cluster, "--at", cluster]).await;
-        wait_for_visitors(&mesh, cluster, is_name_server, true).await;
+        wait_for(ingress, 200, is_name_server.then_some(Answer::Itself)).await;
     }
     for cluster in [OLD_INGRESS, CURRENT] {
         let dump = dump(mesh.client_proxy(cluster).ip()).await;
@@ -75,17 +84,16 @@ fn ingress_of(mesh: &RunningMesh, cluster: &str) -> IpAddr {
     cluster.address_of(cluster.ingress().expect("each cluster has an ingress"))
 }
 
-/// Waits until an ingress attracts visitors or sends them away: by its health check, and as a name server by its answers.
-async fn wait_for_visitors(mesh: &RunningMesh, cluster: &str, is_name_server: bool, attracts: bool) {
-    let ingress = ingress_of(mesh, cluster);
-    eventually(&format!("the ingress of {cluster} attracts visitors: {attracts}"), TIMEOUT, || async {
+/// Waits until an ingress gives load balancers this status, and resolvers this answer. `None`: it is no name server.
+async fn wait_for(ingress: IpAddr, expected_status: u16, answer: Option<Answer>) {
+    eventually(&format!("the ingress at {ingress} says {expected_status} and names {answer:?}"), TIMEOUT, || async {
         let health = SocketAddr::new(ingress, ports::HEALTH);
         let request = admin::json_request(Method::GET, health, "/healthz/serving", &Value::Null)?;
         let status = admin::send_request(health, request, TIMEOUT).await?.status;
-        ensure!(status == if attracts { 200 } else { 503 }, "{status}");
-        if is_name_server {
+        ensure!(status == expected_status, "{status}");
+        if let Some(answer) = answer {
             let named: IpAddr = dig_at(ingress, &["+short", NAME]).await?.trim().parse()?;
-            ensure!((named == ingress) == attracts, "it names {named}");
+            ensure!((named == ingress) == (answer == Answer::Itself), "it names {named}");
         }
         Ok(())
     })
