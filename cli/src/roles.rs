@@ -34,7 +34,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
             }
             process::prepare("control", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
-                Ok(isthmus_control::internal::serve(config, options, drain).await?)
+                Ok(isthmus_control::start(config, options, drain).await?)
             })
         }
         RoleCommand::Federation(args) => {
@@ -52,7 +52,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
             let handover_timeout = isthmus_gateway::handover::timeout_from_env();
             let deadline = handover_timeout + config.drain_deadline();
             run_with_drain_deadline(runtime, deadline, async |drain| {
-                Ok(isthmus_gateway::internal::start(config, drain, handover_timeout).await?)
+                Ok(isthmus_gateway::start(config, drain, handover_timeout).await?)
             })
         }
         RoleCommand::NodeAgent(file) => {

@@ -38,7 +38,7 @@
 //! | [`webhook`] | sidecar injection and validation for the API server (port 15017) |
 //! | [`dashboard`] | the page and its API, with logins and actions (port 15070) |
 //! | [`api`], [`admin`] | the types and the routes of `/api/*` |
-//! | `internal`, `compat` | the function that starts control; what only programs of earlier releases use |
+//! | `compat` | what only programs of earlier releases use |
 
 pub mod admin;
 pub mod api;
@@ -57,8 +57,6 @@ pub mod failover;
 pub mod federation;
 pub mod feed;
 pub mod health;
-#[doc(hidden)]
-pub mod internal;
 pub mod kubernetes;
 pub mod metrics;
 pub mod objects;
@@ -79,6 +77,7 @@ pub mod webhook;
 
 pub use config::{Config, Options};
 pub use error::Error;
+pub use run::start;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use run::{run, run_with};

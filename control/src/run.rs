@@ -5,6 +5,7 @@ mod stores;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use isthmus_ca::Ca;
 use isthmus_kubernetes::request_metrics;
 use isthmus_mesh::{name::SpiffeId, ports};
@@ -48,7 +49,15 @@ use crate::{
 };
 
 /// Runs one cluster's control plane until the drain.
-pub(crate) async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
+///
+/// # Errors
+/// Fails if it cannot start: a port is in use, a state file cannot be read, or the CA cannot be opened.
+pub fn start(config: Config, options: Options, drain: Drain) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line.
+    Box::pin(run_until_drained(config, options, drain))
+}
+
+async fn run_until_drained(config: Config, options: Options, drain: Drain) -> Result<(), Error> {
     // The binary may have initialized logging already. Then its filter stays.
     let _ = logs::init("control", config.common.log.as_deref().unwrap_or("info"), false);
     let admin = Admin::bind(&config.common, "control")?;

@@ -9,7 +9,7 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `internal`, [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
+//! | [`mod@run`], [`config`], [`error`], [`metrics`], [`admin`] | the process |
 //! | [`handover`], [`drain_gate`], [`shutdown`] | its wait for a successor, and its drain |
 //! | [`workers`] | the threads that carry tunnels and their streams |
 //! | [`context`], [`snapshot`] | what all parts share; the configuration in force |
@@ -54,8 +54,6 @@ pub mod handover;
 pub mod hash_tables;
 pub mod headroom;
 pub mod inbound;
-#[doc(hidden)]
-pub mod internal;
 mod lane;
 pub mod link_test;
 pub mod measurement;
@@ -89,6 +87,7 @@ pub mod workers;
 
 pub use config::Config;
 pub use error::Error;
+pub use run::start;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use run::run;

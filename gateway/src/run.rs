@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use isthmus_mesh::{name::ClusterName, ports};
 use isthmus_runtime::{
     admin::Admin,
@@ -222,7 +223,17 @@ async fn wait_for_tunnels(tunnels: Tunnels, clusters: Vec<ClusterName>, readines
     readiness.set_ready();
 }
 
-pub(crate) async fn run_until_drained(config: Config, drain: Drain, handover_timeout: Duration) -> Result<(), Error> {
+/// Runs a gateway until it has drained. Once `drain` starts, the gateway first [waits for successors](crate::handover) for up
+/// to `handover_timeout`. The grace period of `drain` must cover that time and the drain deadline.
+///
+/// # Errors
+/// [`Error`] if another process holds its addresses, or if it gets no certificate.
+pub fn start(config: Config, drain: Drain, handover_timeout: Duration) -> BoxFuture<'static, Result<(), Error>> {
+    // Behind a pointer, its code is compiled with this crate and not with the command line, which is optimised for size.
+    Box::pin(run_until_drained(config, drain, handover_timeout))
+}
+
+async fn run_until_drained(config: Config, drain: Drain, handover_timeout: Duration) -> Result<(), Error> {
     config.check()?;
     let common = &config.common;
     let admin = Admin::bind(common, "gateway")?;

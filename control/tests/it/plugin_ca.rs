@@ -146,10 +146,7 @@ async fn a_plugin_ca_signs_an_invalid_one_is_reported_and_a_new_one_is_announced
     fixture.write(KEY, "cut");
     let mut config = fixture.config();
     config.common.state_dir = fixture.cluster.path("state-of-another");
-    let error = within(isthmus_control::internal::serve(config, Default::default(), Drain::new()))
-        .await
-        .unwrap_err()
-        .to_string();
+    let error = within(isthmus_control::start(config, Default::default(), Drain::new())).await.unwrap_err().to_string();
     assert!(error.starts_with("directory ") && error.contains("entry ca-key.pem"), "{error}");
 }
 

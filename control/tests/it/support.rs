@@ -116,7 +116,7 @@ impl TestCluster {
     pub fn start_with(&self, config: Config) -> Running {
         let (trigger, drain) = Drain::pair();
         let task = tokio::spawn(async move {
-            let ended = isthmus_control::internal::serve(config, Default::default(), drain).await;
+            let ended = isthmus_control::start(config, Default::default(), drain).await;
             if let Err(error) = &ended {
                 eprintln!("control ended: {error}: {:?}", std::error::Error::source(error));
             }

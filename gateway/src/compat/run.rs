@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use isthmus_runtime::drain::Drain;
 
-use crate::{config::Config, error::Error, internal::start};
+use crate::{config::Config, error::Error, run::start};
 
 /// Runs a gateway until it has drained.
 ///
