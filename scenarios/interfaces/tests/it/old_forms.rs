@@ -20,7 +20,9 @@ fn sources() -> Vec<(PathBuf, String)> {
             let path = entry.path();
             let name = entry.file_name().to_string_lossy().into_owned();
             if entry.file_type().unwrap().is_dir() {
-                if !name.starts_with('.') && name != "target" && name != "node_modules" {
+                // Cargo marks its folders as caches. Their name would not do, because a module is called `target` too.
+                let is_cache = path.join("CACHEDIR.TAG").exists() || path == root.join("target");
+                if !is_cache && !name.starts_with('.') && name != "node_modules" {
                     folders.push(path);
                 }
             } else if name.ends_with(".rs") {
