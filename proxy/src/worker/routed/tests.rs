@@ -65,5 +65,7 @@ fn a_silent_stream_to_a_forbidden_cluster_breaks_without_blame_for_its_server() 
     let mut context = Context::from_waker(Waker::noop());
     assert!(body.poll_frame(&mut context).is_pending());
     review(&all, 0, Verdict::Forbidden);
-    assert!(matches!(body.poll_frame(&mut context), Poll::Ready(Some(Err(error))) if error.is_caused_by_client()));
+    let Poll::Ready(Some(Err(error))) = body.poll_frame(&mut context) else { panic!("the stream is not broken") };
+    assert!(error.is_caused_by_client());
+    assert_eq!(error.typed_cause(), Some(&CloseReason::RuledOut));
 }
