@@ -1,3 +1,4 @@
 //! What the feed carries beside the [`model`](crate::model). None of it is offered to other programs.
 
+#[doc(hidden)]
 pub mod internal;
