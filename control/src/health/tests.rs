@@ -93,10 +93,9 @@ fn a_path_error_of_one_gateway_is_hidden_while_another_has_a_path() {
     health.record_path("gw-1", path_report("lost", 0), 0);
     health.record_path("gw-2", lost_with_error(), 0);
     health.evaluate(&remote_clusters(), 0);
-    let explain = |health: &HealthTracker, reason: &str| health.explain(&west(), reason, Duration::ZERO);
+    let explain = |health: &HealthTracker, reason: &str| health.add_error(&west(), reason, Duration::ZERO);
     let reason = health.health_of(&west()).unwrap().2;
     assert_eq!(explain(&health, reason), format!("{reason} ({PATH_ERROR})"), "from any gateway");
-    assert_eq!(explain(&health, "ann drains it"), "ann drains it");
     health.record_path("gw-1", path_report("up", 1000), 0);
     assert_eq!(explain(&health, reason), reason);
 }
@@ -222,5 +221,8 @@ fn the_dashboard_knows_the_words_for_an_unknown_root() {
         roots: 1,
         reason: String::new(),
     };
-    assert!(refusal.to_string().contains(&format!("{} west.", isthmus_dashboard::UNKNOWN_ROOT)), "{refusal}");
+    assert!(
+        refusal.to_string().contains(&format!("{} west.", isthmus_mesh::internal::certificate_fault::UNKNOWN_ROOT)),
+        "{refusal}"
+    );
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use isthmus_types::statement::GatewayAddresses;
+use isthmus_types::{internal::certificate_fault::CertificateFault, statement::GatewayAddresses};
 use isthmus_wire::federation::Carrier;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -61,6 +61,13 @@ impl DialErrors {
 
     pub(crate) fn clear(&self) {
         self.failures.lock().clear();
+    }
+
+    /// Returns true if an address has last shown a certificate that no known root has signed. QUIC reports that only as text.
+    pub(crate) fn has_unknown_root(&self) -> bool {
+        let failures = self.failures.lock();
+        let mut faults = failures.values().flat_map(|reason| CertificateFault::all_in(reason));
+        faults.any(|fault| matches!(fault, CertificateFault::UnknownRoot { .. }))
     }
 
     /// Describes the failures in one line without control characters.

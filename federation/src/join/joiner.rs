@@ -30,8 +30,6 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which a join waits until the new member is in step.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(45);
-/// The words with which TLS refuses a certificate of another certificate authority.
-const UNKNOWN_ROOT: &str = "is signed by no root";
 
 /// What a token has achieved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,8 +211,9 @@ async fn send_join_request(member: &Member, token: &Token, key: &FederationKey) 
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let addresses = token.addresses.join(", ");
+    let has_unknown_root = errors.has_unknown_root();
     let errors = errors.describe();
-    if errors.contains(UNKNOWN_ROOT) {
+    if has_unknown_root {
         let error = format!(
             "the cluster at {addresses} has another root than the token names, so the token is of another mesh, or \
              older than that root ({errors})"

@@ -1,6 +1,9 @@
 //! The SPIFFE identity that a certificate claims, and the reasons for which a certificate is refused.
 
-use isthmus_types::name::{InvalidName, SpiffeId, TrustDomain};
+use isthmus_types::{
+    internal::certificate_fault::{NOT_VALID_YET, UNKNOWN_ROOT},
+    name::{InvalidName, SpiffeId, TrustDomain},
+};
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
@@ -59,9 +62,7 @@ pub enum PeerRefused {
         domain: TrustDomain,
     },
     /// No root of its trust domain signed the certificate.
-    #[error(
-        "certificate of {id} is signed by no root of its own trust domain {domain} (known roots: {roots}): {reason}"
-    )]
+    #[error("certificate of {id} {UNKNOWN_ROOT} {domain} (known roots: {roots}): {reason}")]
     ForeignRoot {
         /// The identity that the certificate claims.
         id: SpiffeId,
@@ -73,7 +74,7 @@ pub enum PeerRefused {
         reason: String,
     },
     /// The certificate is not valid yet.
-    #[error("certificate of {id} is not valid yet, for another {seconds} s: is a clock wrong?")]
+    #[error("certificate of {id} {NOT_VALID_YET}, for another {seconds} s: is a clock wrong?")]
     NotYetValid {
         /// Its identity.
         id: SpiffeId,

@@ -2,6 +2,7 @@
 #![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
 
 mod dashboard;
+pub(crate) mod diagnosis;
 pub(crate) mod overview;
 pub(crate) mod status;
 pub(crate) mod summary;

@@ -48,7 +48,6 @@ mod unprotected;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::links::UNKNOWN_ROOT;
 use self::{
     assessment::Assessment,
     fault::Fault,

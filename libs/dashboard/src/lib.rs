@@ -39,9 +39,11 @@ mod state;
 pub mod summary;
 mod words;
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use self::compat::diagnosis::UNKNOWN_ROOT;
 pub use self::{
     dashboard::Dashboard,
-    diagnosis::UNKNOWN_ROOT,
     error::Error,
     history::{journal::Journal, series},
     pages::readiness::Snapshot,

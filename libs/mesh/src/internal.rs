@@ -2,3 +2,5 @@
 
 pub mod close_reason;
 pub mod fair_share;
+
+pub use isthmus_types::internal::certificate_fault;

@@ -23,6 +23,8 @@ pub mod duration;
 pub mod escape;
 pub mod failover_policy;
 pub mod family;
+#[doc(hidden)]
+pub mod internal;
 pub mod mcs;
 pub mod name;
 pub mod objective;

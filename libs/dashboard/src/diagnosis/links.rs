@@ -1,6 +1,6 @@
 //! What is wrong between two clusters. Gateways describe what only they can see; the rest follows from their figures.
 
-use isthmus_mesh::name::ClusterName;
+use isthmus_mesh::{internal::certificate_fault::CertificateFault, name::ClusterName};
 
 use super::{symptom::Symptom, transit};
 use crate::{
@@ -10,8 +10,6 @@ use crate::{
     words::percent,
 };
 
-/// The words before the trust domain in the error of a handshake, if the certificate has an unknown root.
-pub const UNKNOWN_ROOT: &str = "is signed by no root of its own trust domain";
 /// The part of lost packets from which a link is degraded. The alert `IsthmusLinkLossy` has the same.
 const LOSSY_ABOVE: f64 = 0.02;
 /// Below this loss, retransmissions neither fail requests nor move their median.
@@ -75,7 +73,7 @@ fn missing_path(state: &State, from: &ClusterName, to: &ClusterName, peer: &Peer
     }
     // The failure detector has waited already.
     let symptom = |kind, text| Symptom::new(kind, text).after_ms(0);
-    Some(if peer.why.contains(&format!("{UNKNOWN_ROOT} {to}.")) {
+    Some(if peer.is_refused_for(CertificateFault::UnknownRoot { cluster: to.as_str() }) {
         let text =
             format!("{to} has certificates of an unknown root: it was probably reinstalled, and has not joined again");
         symptom(ProblemKind::Reinstalled, text).remedy(format!(

@@ -1,14 +1,13 @@
 //! The problems that clusters find themselves: those of their federation members and single-active services, and wrong clocks.
 
+use isthmus_mesh::internal::certificate_fault::CertificateFault;
+
 use super::symptom::Symptom;
 use crate::{
     api::overview::ProblemKind,
     state::State,
     summary::{ClusterProblem, ClusterStatus},
 };
-
-/// How a refused handshake describes a certificate from a clock that is far ahead.
-const NOT_VALID_YET: &str = "is not valid yet";
 
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let mut reporting: Vec<_> = state.reporting().collect();
@@ -48,7 +47,7 @@ fn of_problem(state: &State, reporter: &str, problem: &ClusterProblem) -> Sympto
 
 /// No summary arrives from a cluster whose clock is too far off for a handshake, but the error shows the clock.
 fn refused_certificates(observer: &str, status: &ClusterStatus) -> Option<Symptom> {
-    let mut refused = status.peers.iter().filter(|(_, peer)| peer.has_no_path() && peer.why.contains(NOT_VALID_YET));
+    let mut refused = status.peers.iter().filter(|(_, peer)| peer.is_refused_for(CertificateFault::NotValidYet));
     let (name, _) = refused.next()?;
     let wrong = if status.peers.values().any(|peer| !peer.has_no_path()) {
         Some(name.as_str())

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_mesh::{failover_policy::FailoverPolicy, hash::fnv1a, name::ClusterName};
+use isthmus_mesh::{
+    failover_policy::FailoverPolicy, hash::fnv1a, internal::certificate_fault::CertificateFault, name::ClusterName,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -90,6 +92,11 @@ impl Peer {
 
     pub(crate) fn has_no_path(&self) -> bool {
         matches!(self.health, Health::Unreachable | Health::Down)
+    }
+
+    /// Returns true if it has no path, and a handshake with it has failed for this reason.
+    pub(crate) fn is_refused_for(&self, fault: CertificateFault<'_>) -> bool {
+        self.has_no_path() && CertificateFault::all_in(&self.why).any(|found| found == fault)
     }
 }
 

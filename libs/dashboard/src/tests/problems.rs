@@ -1,10 +1,9 @@
 //! Each failure is named with its cause, and a mesh without one stays quiet.
 
-use isthmus_mesh::failover::window::latency_bucket;
+use isthmus_mesh::{failover::window::latency_bucket, internal::certificate_fault::UNKNOWN_ROOT};
 
 use super::sample::Sample;
 use crate::{
-    UNKNOWN_ROOT,
     api::{
         overview::{ProblemKind, Situation},
         *,
