@@ -2,6 +2,7 @@
 #![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
 
 pub(crate) mod compiler;
+mod health;
 mod observer;
 pub(crate) mod run;
 mod validated_files;

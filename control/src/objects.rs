@@ -109,6 +109,14 @@ pub fn is_rejected(diagnostics: &[Diagnostic]) -> bool {
     diagnostics.iter().any(|diagnostic| diagnostic.kind != Kind::Conflicted)
 }
 
+/// Returns true if one of the `duplicates` of a valid file is about a FailoverPolicy. The text is parsed again, because the
+/// objects in force lack a definition that has lost.
+pub(crate) fn duplicates_failover_policy(file: &str, text: &str, duplicates: &[Diagnostic]) -> bool {
+    let Ok(objects) = parse(file, text) else { return false };
+    let mut policies = objects.iter().enumerate().filter(|(_, object)| object.body.kind() == "FailoverPolicy");
+    policies.any(|(position, _)| duplicates.iter().any(|one| objects.line_of(position, &one.field) == Some(one.line)))
+}
+
 /// The objects that are in force. A *file* is the unit of validation: a file of the directory, or one object of the API
 /// server, such as `Service/bookinfo/reviews`.
 #[derive(Clone, Debug, Default)]
@@ -133,6 +141,16 @@ pub struct SourceSnapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_duplicate_of_a_failover_policy_counts_as_one() {
+        let text = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n---\n\
+                    {apiVersion: isthmus.dev/v1alpha1, kind: FailoverPolicy, metadata: {name: a}, spec: {tiers: []}}";
+        for (line, is_policy) in [(1, false), (3, true)] {
+            let error = ObjectError { file: "a".into(), line, field: "metadata.name".into(), reason: String::new() };
+            assert_eq!(duplicates_failover_policy("a", text, &[diagnostic_from_error(error)]), is_policy);
+        }
+    }
 
     #[test]
     fn files_differ_if_they_gain_lose_or_change_a_diagnostic() {

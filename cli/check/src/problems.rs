@@ -55,7 +55,7 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
             // The checks of the mesh name these with more detail.
             "noPath" | "noQuorum" => continue,
             // The check of the cluster's DNS says the same.
-            "degraded" if is_local && text_at(problem, "/text") == format!("{cluster}: {WITHDRAWN}") => continue,
+            "degraded" if is_local && is_withdrawn_block(problem) => continue,
             // A member serves control only once it has joined a mesh, and the check of the federation says how to join.
             "degraded" if is_local && awaits_join => continue,
             _ if !service.is_empty() => ("Services", false),
@@ -77,6 +77,12 @@ pub fn findings(status: &MeshStatus, checks_authority: bool) -> Vec<Finding> {
         findings.push(finding.remedy(text_at(problem, "/remedy").replace(is_special, " ")));
     }
     findings
+}
+
+/// Returns true if control has taken its block for CoreDNS back. Control reports that with the general kind `degraded`, which
+/// is released, so only the words that both programs share tell it apart.
+fn is_withdrawn_block(problem: &Value) -> bool {
+    text_at(problem, "/text").ends_with(WITHDRAWN)
 }
 
 #[cfg(test)]

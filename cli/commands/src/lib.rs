@@ -47,6 +47,7 @@ mod inspect;
 #[doc(hidden)]
 pub mod internal;
 mod join;
+mod known_refusal;
 #[cfg(target_os = "linux")]
 mod local;
 mod local_args;

@@ -16,6 +16,9 @@ pub struct Finding {
     pub code: &'static str,
     /// The object that causes it, as `Kind namespace/name`.
     pub object: String,
+    /// The path of the field that causes it, or empty. The reason names it too.
+    #[serde(skip)]
+    pub field: String,
     pub reason: String,
     /// What to do, unless the reason says so.
     pub remedy: Option<String>,
@@ -36,6 +39,7 @@ impl Finding {
             level,
             code,
             object: title(object),
+            field: String::new(),
             reason: reason.into(),
             remedy: None,
             namespaces: [namespace.to_owned()].into(),

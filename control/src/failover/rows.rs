@@ -130,7 +130,14 @@ impl Failover {
     fn explained_tiers(&self, service: &ServiceName, health: &HealthTracker, now: Duration) -> Vec<TierDecision> {
         let mut tiers = self.steering.tiers(service).to_vec();
         for decision in tiers.iter_mut().flat_map(|tier| &mut tier.clusters) {
-            decision.reason = health.explain(&decision.cluster.name, &decision.reason, now);
+            let cluster = &decision.cluster.name;
+            let has_failed_over = health.health_of(cluster).is_some_and(|(failed_over, ..)| failed_over);
+            let has_operation = || self.operations.remaining_share(now, service, cluster).0 < 1.0;
+            // The health is the reason of a failover unless an operation comes first, and ends the reason of a cluster
+            // with which nothing else is wrong.
+            if decision.changes_when.is_empty() || has_failed_over && !has_operation() {
+                decision.reason = health.add_error(cluster, &decision.reason, now);
+            }
         }
         tiers
     }

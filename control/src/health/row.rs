@@ -62,7 +62,7 @@ impl HealthTracker {
                 _ if cluster.gateways.is_empty() && !tracked.is_some_and(TrackedCluster::has_tunnel) => {
                     UNREACHABLE.into()
                 }
-                Some(tracked) => tracked.explain(tracked.detector.decision().reason, now),
+                Some(tracked) => tracked.add_error(tracked.detector.decision().reason, now),
                 None => String::new(),
             },
             since_seconds: tracked.map_or(0, |tracked| tracked.since_seconds(now)),
@@ -75,17 +75,15 @@ impl HealthTracker {
         }
     }
 
-    /// Returns the reason with the error of the path or of the federation member in parentheses, if the reason is
-    /// the health of a cluster that lacks one of them.
-    #[must_use]
-    pub fn explain(&self, cluster: &ClusterName, reason: &str, now: Duration) -> String {
+    /// Adds the error of the path or of the federation member, in parentheses, to a reason that ends with a cluster's health.
+    pub(crate) fn add_error(&self, cluster: &ClusterName, reason: &str, now: Duration) -> String {
         let now = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        self.clusters.get(cluster).map_or_else(|| reason.to_owned(), |tracked| tracked.explain(reason, now))
+        self.clusters.get(cluster).map_or_else(|| reason.to_owned(), |tracked| tracked.add_error(reason, now))
     }
 }
 
 impl TrackedCluster {
-    fn explain(&self, reason: &str, now: u64) -> String {
+    fn add_error(&self, reason: &str, now: u64) -> String {
         let decision = self.detector.decision();
         // In all other states the path was up until a moment ago, and its error would contradict the reason.
         let has_no_path =
@@ -96,7 +94,7 @@ impl TrackedCluster {
             }
             _ => self.path_error(now).filter(|_| has_no_path),
         };
-        match error.filter(|_| reason.ends_with(decision.reason)) {
+        match error {
             Some(error) => format!("{reason} ({error})"),
             None => reason.to_owned(),
         }

@@ -60,6 +60,7 @@ fn member(peer: &PeerDetails, status: &FederationStatus, version: String) -> Mem
 }
 
 fn token(token: &TokenDetails, details: &MemberDetails) -> Token {
+    // A member of any release names the token of a change only in its text. The id is random, so no wording matters.
     let issued = details.changes.iter().find(|change| change.kind == "token" && change.text.contains(&token.id));
     Token {
         id: token.id.clone(),

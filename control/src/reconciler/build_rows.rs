@@ -13,7 +13,7 @@ use isthmus_mesh::{
 use super::Reconciler;
 use crate::{
     api::{ClusterRow, ConfigRow, DnsRow, EndpointRow, FailoverRow, LargeTable, RequestOutcomes, Rows, ServiceRow},
-    objects::is_rejected,
+    objects::{duplicates_failover_policy, is_rejected},
 };
 
 impl Reconciler {
@@ -194,12 +194,8 @@ impl Reconciler {
             let (name, mut invalid) = row(file, *is_active, *is_active && is_rejected(errors), errors.clone());
             // The text may not even be YAML. An object of the API server has no text, and has its kind in its name.
             let text = sources.texts.get(file).map_or(file.as_str(), |text| &**text);
-            invalid.rejects_failover_policy = if is_rejected(errors) {
-                text.contains("FailoverPolic")
-            } else {
-                // Only the objects that another file has too are left out.
-                errors.iter().any(|error| error.reason.contains("FailoverPolicy"))
-            };
+            invalid.rejects_failover_policy = text.contains("FailoverPolic")
+                && (is_rejected(errors) || duplicates_failover_policy(file, text, errors));
             rows.insert(name, invalid);
         }
         for diagnostic in &self.compiled.diagnostics {

@@ -102,8 +102,9 @@ impl Reader {
         let name = |path: &Path| path.to_string_lossy().into_owned();
         self.skipped = found.skipped.into_iter().map(|(path, reason)| (name(&path), reason)).collect();
         let unlisted = found.unlisted.into_iter();
-        let mut listing: Listing =
-            unlisted.map(|(path, reason)| (name(&path) + "/", Err(unlisted_folder(reason)))).collect();
+        let mut listing: Listing = unlisted
+            .map(|(path, reason)| (name(&path) + "/", Err(Unreadable { reason, partial_text: None })))
+            .collect();
         let mut previous = std::mem::take(&mut self.known);
         for path in found.files {
             let name = name(&path);
@@ -130,14 +131,6 @@ impl Reader {
         }
         Ok(listing)
     }
-}
-
-/// A reason has its remedy after a semicolon, and that of a folder with too many entries has one already.
-fn unlisted_folder(mut reason: String) -> Unreadable {
-    if !reason.contains("; ") {
-        reason.push_str("; make it and the folders that lead to it readable with `chmod a+rx`, or remove it");
-    }
-    Unreadable { reason, partial_text: None }
 }
 
 fn is_settled((.., seconds, _): Stamp, now: SystemTime) -> bool {

@@ -8,6 +8,8 @@ mod cluster;
 mod denials;
 mod hidden_tls;
 mod ingress_ports;
+#[doc(hidden)]
+pub mod internal;
 mod message;
 mod unreachable;
 
@@ -18,6 +20,7 @@ use std::{
 
 use isthmus_mesh::{model::ingress::OwnGateways, name::InvalidName, telemetry::MeshConfig};
 
+use self::internal::{Cause, Causes};
 pub use self::{
     denials::{Denials, RunningPod, denials},
     message::{Code, Level, Message},
@@ -73,7 +76,7 @@ pub fn analyze(files: &[InputFile], namespace: &str) -> Result<Analysis, Invalid
     isthmus_mesh::name::ServiceName::new(namespace, "any")?;
     let mut contents = Contents::default();
     files.iter().for_each(|file| contents.add_file(file, namespace));
-    contents.analyze()
+    contents.analyze().map(|(analysis, _)| analysis)
 }
 
 /// What the files have.
@@ -90,6 +93,8 @@ struct Contents {
     /// The guards of refused files, by the file and the line of the nearest error.
     recovered: BTreeMap<(String, u64), Vec<Object>>,
     errors: Vec<Message>,
+    /// The causes of the errors.
+    causes: Causes,
     /// The warnings about documents that are passed over.
     warnings: Vec<Message>,
     objects: usize,
@@ -97,7 +102,7 @@ struct Contents {
 }
 
 impl Contents {
-    fn analyze(&self) -> Result<Analysis, InvalidName> {
+    fn analyze(&self) -> Result<(Analysis, Causes), InvalidName> {
         let unique = deduplicate(&self.files, |_, _| false);
         let compiled = cluster::compile(unique.files, &self.workloads)?;
         let mut messages = self.errors.clone();
@@ -106,7 +111,17 @@ impl Contents {
             messages.push(Message::of_error(error, Code::DUPLICATE, object));
         }
         let has_refusals = !messages.is_empty();
-        messages.extend(compiled.findings.iter().filter_map(|finding| self.of_finding(finding)));
+        let config = self.mesh_config().cloned().unwrap_or_default();
+        let own_gateways = OwnGateways::new(&config);
+        let mut causes = self.causes.clone();
+        for finding in &compiled.findings {
+            let document = self.document_at(&finding.file, finding.line);
+            let object = document.and_then(|document| document.object.as_ref());
+            let cause = object.and_then(|object| Cause::of(finding, object, &config, &own_gateways));
+            let Some(message) = self.of_finding(finding, document, cause.as_ref()) else { continue };
+            causes.extend(cause.map(|cause| (message.clone(), cause)));
+            messages.push(message);
+        }
         messages.extend(self.unreachable_rules());
         messages.extend(self.waypoints());
         messages.extend(self.ambient_namespaces());
@@ -114,15 +129,16 @@ impl Contents {
         messages.extend(ingress_ports::find(&compiled).into_iter().filter_map(|found| self.of_missing_port(found)));
         messages.sort();
         messages.dedup();
-        Ok(Analysis {
+        let analysis = Analysis {
             messages,
             has_refusals,
             objects: self.objects,
             passed_over: self.passed_over.clone(),
             compiled,
             workloads: self.workloads.clone(),
-            own_gateways: self.mesh_config().map(OwnGateways::new).unwrap_or_default(),
-        })
+            own_gateways,
+        };
+        Ok((analysis, causes))
     }
 
     fn add_file(&mut self, file: &InputFile, namespace: &str) {
@@ -130,7 +146,8 @@ impl Contents {
             Ok(text) => {
                 let earlier = self.errors.len();
                 read_documents(&file.name, text, namespace).for_each(|document| self.add(file, document));
-                for (line, guard) in denials::mark(text, self.errors.get_mut(earlier..).unwrap_or_default()) {
+                let errors = self.errors.get_mut(earlier..).unwrap_or_default();
+                for (line, guard) in denials::mark(text, errors, &mut self.causes) {
                     self.recovered.entry((file.name.clone(), line)).or_default().push(guard);
                 }
             }
@@ -176,12 +193,12 @@ impl Contents {
         self.documents.range((file.to_owned(), 0)..=(file.to_owned(), line)).next_back().map(|(_, document)| document)
     }
 
-    fn of_finding(&self, finding: &Finding) -> Option<Message> {
+    fn of_finding(&self, finding: &Finding, document: Option<&Document>, cause: Option<&Cause>) -> Option<Message> {
         let Finding { file, line, field, kind, reason, .. } = finding.clone();
         if kind == Kind::NoService && reason.split(' ').any(|word| self.imports.contains(word)) {
             return None;
         }
-        let Some(document) = self.document_at(&file, line) else {
+        let Some(document) = document else {
             let code = Code::of_finding(kind, "", &field);
             let message = Message::of_error(ObjectError { file, line, field, reason }, code, String::new());
             // The waypoint that a pod names may be in other files.
@@ -189,8 +206,10 @@ impl Contents {
             return Some(Message { level, is_advice: finding.is_advice, ..message });
         };
         let code = Code::of_finding(kind, &document.kind, &field);
-        let message = message(&file, document, (self.level(finding, document), code), (field, reason))?;
-        Some(Message { is_advice: finding.is_advice, ..message })
+        let message = unsuppressed_message(&file, document, (self.level(finding, document), code), (field, reason))?;
+        // An annotation can hide a message, but would not end the denial.
+        let is_shown = cause == Some(&Cause::Denial) || !is_suppressed(document, code);
+        is_shown.then_some(Message { is_advice: finding.is_advice, ..message })
     }
 
     /// A missing object is an error only if the files have others of its kind. Otherwise it is probably kept elsewhere.
@@ -268,9 +287,19 @@ impl Contents {
 
 /// Returns the message about a field, unless it results from a reported fault or the object suppresses it.
 fn message(file: &str, document: &Document, class: (Level, Code), fault: (String, String)) -> Option<Message> {
+    unsuppressed_message(file, document, class, fault).filter(|message| !is_suppressed(document, message.code))
+}
+
+/// Returns the message about a field whatever the object's annotation says, unless it results from a reported fault.
+fn unsuppressed_message(
+    file: &str,
+    document: &Document,
+    class: (Level, Code),
+    fault: (String, String),
+) -> Option<Message> {
     let ((level, code), (field, reason)) = (class, fault);
     let object = document.object.as_ref().filter(|_| document.is_intact(&field))?;
-    let message = Message {
+    Some(Message {
         file: file.into(),
         line: object.line_of(&field),
         field,
@@ -279,9 +308,7 @@ fn message(file: &str, document: &Document, class: (Level, Code), fault: (String
         object: title(document),
         reason,
         is_advice: false,
-    };
-    // An annotation can hide a message, but would not end the denial.
-    (message.is_denial() || !is_suppressed(document, code)).then_some(message)
+    })
 }
 
 fn is_suppressed(document: &Document, code: Code) -> bool {

@@ -66,7 +66,10 @@ pub fn search(directory: &Path, mut entering: impl FnMut(&Path)) -> io::Result<F
                     search.found.unlisted.push((top, format!("the folder is read only in part: {error}")));
                     break;
                 }
-                Err(error) => search.found.unlisted.push((folder, format!("the folder cannot be listed: {error}"))),
+                Err(error) => {
+                    let remedy = "make it and the folders that lead to it readable with `chmod a+rx`, or remove it";
+                    search.found.unlisted.push((folder, format!("the folder cannot be listed: {error}; {remedy}")));
+                }
             }
         }
     }

@@ -15,13 +15,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::dashboard::headline::printable;
+use crate::known_refusal::KnownRefusal;
 
 /// The idle link is measured for at most this many seconds, which give enough echoes.
 const IDLE_SECONDS: u64 = 2;
 /// The time beyond a phase in which the gateway opens its streams and answers.
 const GRACE: Duration = Duration::from_secs(15);
-/// The message of a response without a body, which is what a gateway without the route sends.
-const NO_ROUTE: &str = "404 Not Found";
 
 /// The gateway's answer for one phase.
 #[derive(Debug, Deserialize, Serialize)]
@@ -94,7 +93,7 @@ async fn measure(gateway: SocketAddr, args: &LinkTestArgs, phase: &str, seconds:
     let path = format!("/link-test?cluster={}&phase={phase}&seconds={seconds}{transport}", args.to);
     let answer = admin::post_json(gateway, &path, &Value::Null, Duration::from_secs(seconds) + GRACE).await;
     let answer = answer.map_err(|error| match error.downcast_ref() {
-        Some(ErrorResponse(message)) if message == NO_ROUTE => {
+        _ if KnownRefusal::of(&error) == Some(KnownRefusal::UnknownRoute) => {
             anyhow!("the gateway of {} runs an earlier release, which has no link test; upgrade it", args.from)
         }
         Some(ErrorResponse(message)) => anyhow!(printable(message)),

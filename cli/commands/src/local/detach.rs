@@ -95,7 +95,7 @@ fn spawn(state: &StateDir, up: &UpArgs, log_path: &Path) -> Result<Child> {
 
 /// Prints the steps in the log after the first `printed` ones, and returns their total number.
 fn print_new_steps(log: &str, printed: usize) -> usize {
-    let steps = log.lines().take_while(|line| !line.starts_with("the mesh responds")).collect::<Vec<_>>();
+    let steps = log.lines().collect::<Vec<_>>();
     for step in steps.iter().skip(printed).filter(|line| !line.starts_with("isthmus: ")) {
         stdout::write_line(step);
     }

@@ -125,9 +125,12 @@ async fn foreground(state: &StateDir, plan: Plan, file: MeshFile, up: &UpArgs) -
     };
     let result = match started {
         Some(Ok(elapsed)) => {
-            stdout::write_line(format_args!("the mesh responds, {:.1} s after the start\n", elapsed.as_secs_f64()));
-            let table = live_view::render(&wait_until_settled(&mesh, &mut stop).await);
-            stdout::write_line(format_args!("{table}{}", hints(&mesh.plan, state)));
+            // The command that has detached repeats the log, and prints this summary itself.
+            if !up.background {
+                stdout::write_line(format_args!("the mesh responds, {:.1} s after the start\n", elapsed.as_secs_f64()));
+                let table = live_view::render(&wait_until_settled(&mesh, &mut stop).await);
+                stdout::write_line(format_args!("{table}{}", hints(&mesh.plan, state)));
+            }
             run_until_stopped(&mesh, up, &mut stop, &down).await;
             Ok(())
         }

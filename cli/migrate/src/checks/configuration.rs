@@ -2,18 +2,20 @@
 
 use anyhow::Result;
 use isthmus_config::{
-    analysis::{InputFile, Level, Message, analyze},
-    compile::internal::superfluous_fields,
+    analysis::{
+        InputFile, Level, Message,
+        internal::{Cause, messages_and_causes},
+    },
+    compile::internal::{is_gateway_service, superfluous_fields},
     resource::{config_map, istio::security},
 };
-use isthmus_mesh::model::ingress::ISTIO_NAMES_VALUE;
 use serde_json::Value;
 
 use super::{loss::is_loss, reach};
 use crate::{
     finding::Finding,
     mesh::Mesh,
-    objects::{group_of, kind_of},
+    objects::{group_of, kind_of, namespace_of, strings},
     values::as_operator,
 };
 
@@ -31,13 +33,18 @@ pub fn findings(mesh: &Mesh<'_>) -> Result<Vec<Finding>> {
     let inputs = objects.iter().copied().chain([&operator]);
     let files: Vec<_> = inputs.enumerate().map(|(index, object)| as_file(index, object)).collect();
     let mut findings = vec![];
-    for message in analyze(&files, "default")?.messages {
+    let (messages, causes) = messages_and_causes(&files)?;
+    for message in messages {
         if IRRELEVANT.contains(&message.code.name) {
             continue;
         }
         match message.file.parse().ok().and_then(|index: usize| objects.get(index)) {
             Some(object) if is_only_true_of_files(&message, object) => {}
-            Some(object) => findings.extend(defer_for_gateways(of_object(&message, object, mesh), object, mesh)),
+            Some(object) => findings.extend(defer_for_gateways(
+                of_object(&message, causes.get(&message), object, mesh),
+                object,
+                mesh,
+            )),
             // The message is about the `meshConfig`, which has no object of its own.
             None => findings.push(finding(&message, message.level, mesh.istio.config_map).in_all_namespaces()),
         }
@@ -72,7 +79,7 @@ fn is_only_true_of_files(message: &Message, object: &Value) -> bool {
         && message.field.starts_with("spec.targetRef")
 }
 
-fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
+fn of_object(message: &Message, cause: Option<&Cause>, object: &Value, mesh: &Mesh<'_>) -> Finding {
     let code = message.code.name;
     let kind = kind_of(object);
     // Istio applies a DestinationRule of a third namespace to no other callers either, whatever its `exportTo` says.
@@ -83,9 +90,9 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
             mesh,
         );
     }
-    if !is_loss(message, object, mesh) {
+    if !is_loss(message, cause, object, mesh) {
         let mut warning = finding(message, message.level.min(Level::Warning), object);
-        if message.reason.contains(ISTIO_NAMES_VALUE) {
+        if cause == Some(&Cause::GatewayNames) || misses_gateway_service(message, object) {
             warning =
                 warning.remedy("change nothing while Istio's gateway runs; do this when you replace that gateway");
         } else if kind == "EnvoyFilter" && is_superfluous(&message.field, object) {
@@ -104,6 +111,15 @@ fn of_object(message: &Message, object: &Value, mesh: &Mesh<'_>) -> Finding {
     } else {
         reach::of_selector(error, object, mesh)
     }
+}
+
+/// Returns true if an object of Istio refers to the Service of a gateway that the chart would create.
+fn misses_gateway_service(message: &Message, object: &Value) -> bool {
+    if message.code.name != "ServiceNotFound" || !group_of(object).ends_with(".istio.io") {
+        return false;
+    }
+    let pointer = format!("/{}", message.field.replace(['.', '['], "/").replace(']', ""));
+    object.pointer(&pointer).into_iter().flat_map(strings).any(|host| is_gateway_service(host, namespace_of(object)))
 }
 
 /// Returns true if the mesh advises to remove a field of an EnvoyFilter.
@@ -140,5 +156,5 @@ fn finding(message: &Message, level: Level, object: &Value) -> Finding {
         "" | "kind" => message.reason.clone(),
         field => format!("{field}: {}", message.reason),
     };
-    Finding::new(level, message.code.name, object, reason)
+    Finding { field: message.field.clone(), ..Finding::new(level, message.code.name, object, reason) }
 }

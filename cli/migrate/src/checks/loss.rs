@@ -2,7 +2,7 @@
 
 use isthmus_access::json::text_at;
 use isthmus_config::{
-    analysis::{Level, Message},
+    analysis::{Level, Message, internal::Cause},
     resource::istio::security,
 };
 use isthmus_inject::names::ISTIO_REVISION;
@@ -19,13 +19,15 @@ const REFUSALS: [&str; 5] = ["Invalid", "UnsupportedKind", "Unreadable", "Provid
 const BUILT_IN_PROVIDER: &str = "stackdriver";
 
 /// Returns true if the object would do something else than in Istio.
-pub fn is_loss(message: &Message, object: &Value, mesh: &Mesh<'_>) -> bool {
+pub fn is_loss(message: &Message, cause: Option<&Cause>, object: &Value, mesh: &Mesh<'_>) -> bool {
     let code = message.code.name;
     if message.is_advice {
         return false;
     }
     if code == "ProviderNotFound" || message.code.istio == Some("IST0157") {
-        return names_provider_of_istio(message, mesh);
+        // Only the `meshConfig` of one revision is read, and another may have any provider.
+        return !mesh.istio.other_revisions.is_empty()
+            || matches!(cause, Some(Cause::MissingProvider(name)) if is_provider_of_istio(name, mesh));
     }
     if code != "Unsupported" || !security::KINDS.contains(&kind_of(object)) {
         // A reference that leads nowhere does so in Istio too, so the move makes nothing worse.
@@ -38,13 +40,11 @@ pub fn is_loss(message: &Message, object: &Value, mesh: &Mesh<'_>) -> bool {
     !message.field.starts_with("metadata.")
 }
 
-/// Returns true if Istio may have the provider that a message misses.
-fn names_provider_of_istio(message: &Message, mesh: &Mesh<'_>) -> bool {
+fn is_provider_of_istio(name: &str, mesh: &Mesh<'_>) -> bool {
     let providers = mesh.istio.mesh_config.get("extensionProviders").and_then(Value::as_array);
     let mut names =
         providers.into_iter().flatten().map(|provider| text_at(provider, "/name")).chain([BUILT_IN_PROVIDER]);
-    let reason = message.reason.to_lowercase();
-    !mesh.istio.other_revisions.is_empty() || names.any(|name| reason.contains(&format!("{:?}", name.to_lowercase())))
+    names.any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Returns true if all of Istio's proxies belong to a revision, so that they all follow its objects.

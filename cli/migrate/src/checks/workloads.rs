@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::{
     finding::Finding,
     mesh::{Mesh, Namespace},
-    objects::{annotation, kind_of, label, namespace_of, strings},
+    objects::{annotation, kind_of, label, namespace_of, strings, title},
     workload::{Mode, Workload, is_labelled, own_containers},
 };
 
@@ -32,7 +32,7 @@ pub fn findings(mesh: &Mesh<'_>, earlier: &[Finding]) -> Vec<Finding> {
     let mut findings = vec![];
     for namespace in mesh.namespaces.values() {
         for workload in namespace.in_mode(Mode::Sidecar) {
-            findings.extend(injection(workload, mesh).into_iter().filter(|finding| !is_repeated(finding, earlier)));
+            findings.extend(injection(workload, mesh, earlier));
             findings.extend(admin_requests(workload));
             findings.extend(excluded_ports(workload, mesh));
         }
@@ -46,7 +46,7 @@ pub fn findings(mesh: &Mesh<'_>, earlier: &[Finding]) -> Vec<Finding> {
     findings
 }
 
-fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Vec<Finding> {
+fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>, earlier: &[Finding]) -> Vec<Finding> {
     let finding = |level, reason: String| Finding::new(level, "Injection", workload.object, reason);
     // A pod has Istio's containers already, and its manifest is not in the cluster.
     if kind_of(workload.object) == "Pod" {
@@ -61,7 +61,7 @@ fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Vec<Finding> {
     let refusal = match decide(workload.template, namespace, &mesh.injection) {
         Decision::Refuse(refusal) => refusal.to_string(),
         Decision::Skip(skip) => skip.to_string(),
-        Decision::Inject => match inject(workload.template, &mesh.injection) {
+        Decision::Inject => match inject(&without_explained_keys(workload, earlier), &mesh.injection) {
             Ok(injected) => {
                 return injected.warnings.into_iter().map(|warning| finding(Level::Warning, warning)).collect();
             }
@@ -72,10 +72,21 @@ fn injection(workload: &Workload<'_>, mesh: &Mesh<'_>) -> Vec<Finding> {
     vec![finding(Level::Error, format!("its pods would get no sidecar: {refusal}")).remedy(remedy)]
 }
 
-/// Returns true if a warning of the injector is about a key that an earlier finding of the same workload explains.
-fn is_repeated(finding: &Finding, earlier: &[Finding]) -> bool {
-    let explains = |other: &Finding| finding.reason.split(' ').any(|word| other.reason.contains(&format!("[{word}]")));
-    finding.level == Level::Warning && earlier.iter().any(|other| other.object == finding.object && explains(other))
+/// Returns the template of a workload without the labels and annotations of which an earlier finding says that they have
+/// no effect. The injector would warn of them again.
+fn without_explained_keys(workload: &Workload<'_>, earlier: &[Finding]) -> Value {
+    let object = title(workload.object);
+    let own: Vec<_> =
+        earlier.iter().filter(|finding| finding.object == object && finding.code == "Unsupported").collect();
+    let mut template = workload.template.clone();
+    for place in ["labels", "annotations"] {
+        if let Some(Value::Object(entries)) = template.pointer_mut(&format!("/metadata/{place}")) {
+            entries.retain(|key, _| {
+                !own.iter().any(|finding| finding.field.ends_with(&format!("template.metadata.{place}[{key}]")))
+            });
+        }
+    }
+    template
 }
 
 fn admin_requests(workload: &Workload<'_>) -> Vec<Finding> {

@@ -7,7 +7,10 @@ mod proxies;
 use std::sync::Arc;
 
 use isthmus_config::{
-    analysis::{InputFile, Level, analyze},
+    analysis::{
+        InputFile, Level,
+        internal::{Cause, messages_and_causes},
+    },
     compile::{Compiled, Files, finding::Kind},
     resource::{Object, cost::Cost, policy_documents, recover_policies},
 };
@@ -64,8 +67,9 @@ fn violation(case: &Case, damaged: &str, has_last_good: bool) -> Option<String> 
     if is_refused && compiled.findings.iter().any(|finding| finding.kind == Kind::DeniesAll) && !has_last_good {
         let inputs = [SURROUNDINGS, &case.beside, damaged].into_iter().zip(["a", "b", FILE]);
         let inputs = inputs.map(|(text, name)| InputFile { name: name.into(), text: Ok(text.into()), is_found: true });
-        let messages = analyze(&Vec::from_iter(inputs), "default").unwrap().messages;
-        if !messages.iter().any(|message| message.level == Level::Error && message.is_denial()) {
+        let (messages, causes) = messages_and_causes(&Vec::from_iter(inputs)).unwrap();
+        if !messages.iter().any(|message| message.level == Level::Error && causes.get(message) == Some(&Cause::Denial))
+        {
             return Some("the analysis does not tell of the denial".into());
         }
     }

@@ -7,7 +7,10 @@ use isthmus_mesh::{
     name::InvalidName,
 };
 
-use super::{Contents, InputFile, Message, cluster, hidden_tls};
+use super::{
+    Contents, InputFile, Message, cluster, hidden_tls,
+    internal::{Cause, Causes},
+};
 use crate::{
     compile::{
         Compiled, PodDetails, RootNamespaces, Workload, authorization::is_dry_run,
@@ -60,15 +63,15 @@ pub fn denials(files: &[InputFile], pods: &[RunningPod]) -> Result<Denials, Inva
     contents.workloads.extend(pods.iter().filter_map(ambient_workload).map(Arc::new));
     let roots = RootNamespaces::new(&contents.mesh_config().cloned().unwrap_or_default());
     let reaches_pods = |object: &Object| pods.iter().any(|pod| may_reach(object, pod, &roots));
+    let (analysis, causes) = contents.analyze()?;
     let denies = |message: &Message| match contents.recovered.get(&(message.file.clone(), message.line)) {
         Some(guards) => guards.iter().any(reaches_pods),
-        None if message.is_denial() => {
+        None if causes.get(message) == Some(&Cause::Denial) => {
             let document = contents.document_at(&message.file, message.line);
             document.and_then(|document| document.object.as_ref()).is_none_or(reaches_pods)
         }
         None => false,
     };
-    let analysis = contents.analyze()?;
     let mut messages: Vec<_> = analysis.messages.into_iter().filter(denies).collect();
     // A file that cannot be opened may have any policy, and an invalid export admits no cluster.
     let others = contents.errors.iter().filter(|error| error.line == 0 || error.object.starts_with("ServiceExport "));
@@ -126,7 +129,7 @@ fn may_reach(object: &Object, pod: &RunningPod, roots: &RootNamespaces) -> bool 
 
 /// Adds what is denied to the first error of each invalid guard. `errors` are those of `text`. Returns the guards that are
 /// in force despite the errors, each with the line of the nearest error.
-pub(super) fn mark(text: &str, errors: &mut [Message]) -> Vec<(u64, Object)> {
+pub(super) fn mark(text: &str, errors: &mut [Message], causes: &mut Causes) -> Vec<(u64, Object)> {
     let Some(last) = errors.len().checked_sub(1) else { return vec![] };
     errors.sort_by_key(|error| error.line);
     let mut marked = vec![];
@@ -139,9 +142,10 @@ pub(super) fn mark(text: &str, errors: &mut [Message]) -> Vec<(u64, Object)> {
         // The guards beyond the limit of a file have no errors of their own.
         let position = errors.partition_point(|error| error.line < object.line).min(last);
         let Some(error) = errors.get_mut(position) else { continue };
-        if let Some(denial) = denial.filter(|_| !error.is_denial()) {
+        if let Some(denial) = denial.filter(|_| !causes.contains_key(&*error)) {
             let stop = if error.reason.ends_with('?') { "" } else { "." };
             error.reason = format!("{}{stop} Unless an earlier version is in force, {denial}", error.reason);
+            causes.insert(error.clone(), Cause::Denial);
         }
         if denial.is_some() || object.guard().is_some() {
             marked.push((error.line, object));

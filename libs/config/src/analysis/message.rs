@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::{
     compile::finding::Kind,
-    resource::{ObjectError, guard::consequence, istio::security},
+    resource::{ObjectError, istio::security},
 };
 
 /// How serious a message is.
@@ -135,12 +135,6 @@ pub struct Message {
 impl Message {
     pub(super) fn of_error(ObjectError { file, line, field, reason }: ObjectError, code: Code, object: String) -> Self {
         Self { file, line, field, level: Level::Error, code, object, reason, is_advice: false }
-    }
-
-    /// Returns true if it is about a guard that cannot be used, in whose place proxies deny requests.
-    #[must_use]
-    pub fn is_denial(&self) -> bool {
-        consequence::ALL.iter().any(|end| self.reason.ends_with(end))
     }
 
     /// Returns object, field and reason.

@@ -132,28 +132,44 @@ fn selectors(entries: &[Entry<'_>]) -> overlaps::Selectors {
 
 /// Returns the fields that name a provider or metric which does not exist or is not used.
 fn provider_problems(config: &MeshConfig, spec: &TelemetrySpec) -> Vec<(String, String)> {
-    let unknown = |list: &str, index: usize, providers: &[ProviderRef], signal| {
-        let reason = providers.iter().find_map(|provider| config.provider(&provider.name, signal).err())?;
-        Some((format!("spec.{list}[{index}].providers"), reason))
-    };
-    let mut problems = vec![];
-    for (index, rule) in spec.access_logging.iter().enumerate() {
-        problems.extend(unknown("accessLogging", index, &rule.providers, Signal::Logs));
-    }
+    let mut problems: Vec<_> = missing_providers(config, spec).into_iter().map(|one| (one.field, one.reason)).collect();
     for (index, rule) in spec.tracing.iter().enumerate() {
-        problems.extend(unknown("tracing", index, &rule.providers, Signal::Traces));
         if rule.providers.len() > 1 {
             problems.push((format!("spec.tracing[{index}].providers"), "only the first provider gets spans".into()));
         }
     }
     for (index, rule) in spec.metrics.iter().enumerate() {
-        problems.extend(unknown("metrics", index, &rule.providers, Signal::Metrics));
         if let Some(at) = rule.overrides.iter().position(|change| change.selection.metrics().next().is_none()) {
             let reason = "there is no such metric; name a standard one without istio_, such as requests_total";
             problems.push((format!("spec.metrics[{index}].overrides[{at}].match.customMetric"), reason.into()));
         }
     }
     problems
+}
+
+/// The first provider in the list of a rule that the mesh configuration lacks.
+pub(super) struct MissingProvider<'a> {
+    pub(super) field: String,
+    pub(super) name: &'a str,
+    reason: String,
+}
+
+pub(super) fn missing_providers<'a>(config: &MeshConfig, spec: &'a TelemetrySpec) -> Vec<MissingProvider<'a>> {
+    let missing = |list: &str, index: usize, providers: &'a [ProviderRef], signal| {
+        providers.iter().find_map(|ProviderRef { name, .. }| {
+            let reason = config.provider(name, signal).err()?;
+            Some(MissingProvider { field: format!("spec.{list}[{index}].providers"), name, reason })
+        })
+    };
+    let logs = spec
+        .access_logging
+        .iter()
+        .zip(0..)
+        .map(|(rule, at)| missing("accessLogging", at, &rule.providers, Signal::Logs));
+    let traces = spec.tracing.iter().zip(0..).map(|(rule, at)| missing("tracing", at, &rule.providers, Signal::Traces));
+    let metrics =
+        spec.metrics.iter().zip(0..).map(|(rule, at)| missing("metrics", at, &rule.providers, Signal::Metrics));
+    logs.chain(traces).chain(metrics).flatten().collect()
 }
 
 /// Reports sampling for which no level names a provider.

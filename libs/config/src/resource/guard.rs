@@ -66,8 +66,6 @@ pub(crate) mod consequence {
     pub(crate) const UNKNOWN_HOSTS: &str = "calls to unknown destinations are refused";
     pub(crate) const TLS: &str = "the connections that it should encrypt fail";
     pub(crate) const CONSENT: &str = "the imports or the operators that it limits are all refused";
-
-    pub(crate) const ALL: [&str; 7] = [REQUESTS, WORKLOADS, CLUSTER, EGRESS, UNKNOWN_HOSTS, TLS, CONSENT];
 }
 
 impl Guard {

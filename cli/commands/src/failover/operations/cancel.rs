@@ -7,16 +7,19 @@ use anyhow::{Result, anyhow, bail, ensure};
 use futures_util::future::join_all;
 use http::Method;
 use isthmus_access::target::MeshTarget;
-use isthmus_api::{CancelRequest, Cancelled, LOGIN_REQUIRED, OperationRow};
+use isthmus_api::{CancelRequest, Cancelled, OperationRow};
 use isthmus_args::ChangeArgs;
 use isthmus_client::admin::ErrorResponse;
 use isthmus_mesh::statement::operation::Action;
 use isthmus_output::{stdout, time_format};
 
 use super::{author, cancellation::ClusterCancellation, record_failure, refusal_error, text};
-use crate::failover::{
-    active::{ActiveOperation, merge},
-    control_planes::{ControlPlane, ControlPlanes, Responses, TIMEOUT, unreachable_warnings},
+use crate::{
+    failover::{
+        active::{ActiveOperation, merge},
+        control_planes::{ControlPlane, ControlPlanes, Responses, TIMEOUT, unreachable_warnings},
+    },
+    known_refusal::KnownRefusal,
 };
 
 /// Cancels operations through the selected clusters, wherever they were started. Cancelling a drain also cancels drills
@@ -31,11 +34,15 @@ pub async fn cancel(
     let all_controls = ControlPlanes::all(target, &change.selector).await?;
     let request = CancelRequest { author: author::current_user(), reason: change.reason.clone(), origin: None };
     let (mut cancellations, mut refusals, mut unreachable) = (vec![], vec![], vec![]);
+    let mut missing_login = None;
     for control in &controls.0 {
         for result in join_all(descriptions.keys().map(|name| send_cancel(control, name, &request))).await {
             match result {
                 Ok(cancelled) => {
                     cancellations.push(ClusterCancellation { cluster: control.cluster.clone(), cancelled });
+                }
+                Err(error) if KnownRefusal::of(&error) == Some(KnownRefusal::LoginRequired) => {
+                    missing_login.get_or_insert(error);
                 }
                 Err(error) => record_failure(control, &error, &mut refusals, &mut unreachable),
             }
@@ -59,8 +66,8 @@ pub async fn cancel(
         }
     }
     if cancellations.is_empty() {
-        if let Some(refusal) = refusals.iter().find(|refusal| refusal.starts_with(LOGIN_REQUIRED)) {
-            bail!("{refusal}");
+        if let Some(refusal) = missing_login {
+            return Err(refusal);
         }
         check_failures(&failures)?;
         let explained = name_other_drains(&all_controls, actions).await;
@@ -98,7 +105,7 @@ async fn cancel_elsewhere(
         let cluster = control.cluster.clone();
         refusal = match send_cancel(control, &operation.name, &request).await {
             Ok(cancelled) => return Ok(ClusterCancellation { cluster, cancelled }),
-            Err(error) if error.to_string().contains("unknown field `origin`") => {
+            Err(error) if KnownRefusal::of(&error) == Some(KnownRefusal::UnknownOrigin) => {
                 anyhow!("{cluster} runs a release before 0.4.0; cancel it with --at {}", operation.origin_cluster)
             }
             Err(error) => error,

@@ -18,7 +18,10 @@ use isthmus_client::{
 use isthmus_mesh::name::ClusterName;
 
 use super::{author, record_failure, refusal_error};
-use crate::failover::control_planes::{ControlPlane, ControlPlanes, TIMEOUT};
+use crate::{
+    failover::control_planes::{ControlPlane, ControlPlanes, TIMEOUT},
+    known_refusal::KnownRefusal,
+};
 
 /// Returns the control planes by preference for an operation on `cluster`.
 pub fn in_preference_order(controls: &ControlPlanes, operators: &[String], cluster: &ClusterName) -> ControlPlanes {
@@ -83,7 +86,7 @@ async fn send_with_timeout<'a>(
     for control in &controls.0 {
         match author::send(control, Method::POST, &path, &body, timeout).await {
             Ok(started) => return Ok((control, serde_json::from_value(started)?)),
-            Err(error) if is_unknown_action(&error) => refusals.push(format!(
+            Err(error) if KnownRefusal::of(&error) == Some(KnownRefusal::UnknownAction) => refusals.push(format!(
                 "control of {} runs an earlier release, which cannot start a {}; upgrade that cluster, or name an \
                  upgraded one with --at",
                 control.cluster, request.action
@@ -100,11 +103,6 @@ async fn send_with_timeout<'a>(
         }
     }
     Err(refusal_error(refusals, &unreachable))
-}
-
-/// An earlier release refuses a new kind of operation with the words of its JSON parser.
-fn is_unknown_action(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(|ErrorResponse(reason)| reason.contains("unknown variant"))
 }
 
 /// Checks that an operation applies to all clusters, unless a control plane was selected explicitly.

@@ -7,7 +7,6 @@ use crate::{
         finding::Kind,
         inputs::{
             gateway_names::{Labels, remedy},
-            located::Located,
             root_namespaces::RootNamespaces,
         },
         shared_sources::{SharedOutput, SharedSources},
@@ -30,7 +29,9 @@ fn report_for(gateway: &OwnGateway, sources: &SharedSources<'_>, output: &mut Sh
     let of_services = sources.services_in(namespace).flat_map(|one| sources.objects_of(&one.service.name));
     let services = of_services.filter(|located| matches!(located.object.body, Body::Service(_)));
     for located in sources.objects.shared().filter(|located| located.namespace() == namespace).chain(services) {
-        let Some((field, selector)) = selector_of(located, is_root).filter(|(_, one)| selects_gateway(one)) else {
+        let Some((field, selector)) =
+            selector_of(&located.object.body, is_root).filter(|(_, one)| selects_gateway(one))
+        else {
             continue;
         };
         // A gateway of the user's own may run there.
@@ -42,8 +43,8 @@ fn report_for(gateway: &OwnGateway, sources: &SharedSources<'_>, output: &mut Sh
 }
 
 /// Returns the selector by which an object chooses among the workloads of its own namespace, with its field.
-fn selector_of(located: &Located, is_root: bool) -> Option<(&'static str, &Labels)> {
-    match &located.object.body {
+pub(crate) fn selector_of(body: &Body, is_root: bool) -> Option<(&'static str, &Labels)> {
+    match body {
         Body::Service(spec) => Some(("spec.selector", &spec.selector)),
         Body::RateLimit(spec) => Some(("spec.selector", &spec.selector.match_labels)),
         Body::Telemetry(spec) => Some(("spec.selector", &spec.selector.match_labels)),
