@@ -175,13 +175,21 @@ impl UpstreamCluster {
         counters.has_changed.store(true, Ordering::Release);
     }
 
+    /// Counts an attempt of a session that may have reached an application, as far as it speaks against the cluster.
+    pub(crate) fn record_attempt_of(&self, session: Session, worker: usize, failed: bool, duration: Duration) {
+        if !failed || self.note_failed_session(session) {
+            let duration = self.sessions.lock().get_or_insert_default().counted_latency(session, duration, now());
+            self.record_attempt(worker, failed, duration);
+        }
+    }
+
     /// Notes that a request of a session has succeeded.
     pub(crate) fn note_served_session(&self, session: Session) {
         self.sessions.lock().get_or_insert_default().serve(session, now());
     }
 
     /// Notes that a request of a session has failed. Returns true if that speaks against the cluster.
-    pub(crate) fn note_failed_session(&self, session: Session) -> bool {
+    fn note_failed_session(&self, session: Session) -> bool {
         self.sessions.lock().get_or_insert_default().fail(session, now())
     }
 

@@ -169,6 +169,11 @@ impl EndpointStats {
         self.sessions.lock().get_or_insert_default().serve(session, now());
     }
 
+    /// Returns true if it has served any key more than once.
+    pub(crate) fn has_returning_sessions(&self) -> bool {
+        self.sessions.lock().as_ref().is_some_and(|sessions| sessions.has_returning_sessions())
+    }
+
     /// Notes that a request of a session has failed. Returns true if outlier detection should count that. `is_guarded`: the
     /// sidecar of the endpoint sends sessions away by itself.
     pub(crate) fn note_failed_session(&self, session: Session, policy: &OutlierDetection, is_guarded: bool) -> bool {

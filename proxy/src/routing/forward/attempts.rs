@@ -297,7 +297,7 @@ impl<'a> Attempts<'a> {
         if let Some(stats) = state.endpoint_stats.get(index) {
             self.tally.set_endpoint(stats);
         }
-        let result = local::attempt(self.worker, candidates, index, self.request, mark).await;
+        let result = local::attempt(self.worker, candidates, index, self.request, mark, self.tally).await;
         if let Err(AttemptError { declined: Some(declined), .. }) = &result
             && let Some(endpoint) = state.endpoints.local.get(index)
         {
@@ -322,6 +322,7 @@ impl<'a> Attempts<'a> {
             Err(error) => return ControlFlow::Continue(Err(error)),
         };
         self.tally.set_endpoint(&attempt.connection.endpoint_stats);
+        self.tally.set_connected(&attempt.connection.peer);
         let winner = {
             let mut sending = pin!(attempt.send(request, mark));
             let result = tokio::select! {

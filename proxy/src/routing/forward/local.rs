@@ -13,6 +13,7 @@ use super::{
     external::{may_be_gateway, server_of, speaks_http2},
     offers::Mark,
     remote::is_translated,
+    tally::Tally,
 };
 use crate::{
     protocol::mesh_headers::DEDICATED,
@@ -24,6 +25,16 @@ use crate::{
     },
 };
 
+/// What an attempt sends, and where it is counted.
+#[derive(Clone, Copy)]
+struct Message<'a> {
+    request: &'a OutgoingRequest,
+    /// The head of the request, in the form that the endpoint expects.
+    head: &'a RequestHead,
+    mark: &'a Mark,
+    tally: &'a Tally<'a>,
+}
+
 /// Makes one attempt at the endpoint with this index.
 pub(super) async fn attempt(
     worker: &Rc<Worker>,
@@ -31,6 +42,7 @@ pub(super) async fn attempt(
     index: usize,
     request: &OutgoingRequest,
     mark: &Mark,
+    tally: &Tally<'_>,
 ) -> Result<Outcome, AttemptError> {
     let Candidates { target, priority, .. } = *candidates;
     let endpoint = target.state.endpoints.local.get(index).ok_or_else(AttemptError::no_endpoint)?;
@@ -58,10 +70,11 @@ pub(super) async fn attempt(
         head
     });
     let head = head_for_istio.as_deref().unwrap_or(&request.head);
+    let message = Message { request, head, mark, tally };
     let mut result = if is_http2 {
-        send_http2(worker, target, endpoint, server, request, head, mark).await
+        send_http2(worker, target, endpoint, server, message).await
     } else {
-        send_http1(worker, target, endpoint, server, request, head, mark).await
+        send_http1(worker, target, endpoint, server, message).await
     };
     if own_metadata.is_some()
         && let Ok((response, peer)) = &mut result
@@ -86,10 +99,9 @@ async fn send_http2(
     target: &Target<'_>,
     endpoint: &Endpoint,
     server: Option<Rc<Server>>,
-    request: &OutgoingRequest,
-    head: &RequestHead,
-    mark: &Mark,
+    message: Message<'_>,
 ) -> AttemptResult {
+    let Message { request, head, mark, tally } = message;
     let open = || -> Opening {
         Box::pin(Connecting::new(worker, target, endpoint, authority(head)).with_server(server.clone()).open_http2())
     };
@@ -98,6 +110,7 @@ async fn send_http2(
         .await?;
     let connection = connection.map_err(AttemptError::not_connected)?;
     target.set_peer(&connection.peer);
+    tally.set_connected(&connection.peer);
     // Only a sidecar of this mesh understands the header that names the client's version of HTTP.
     let fields = mark.fields(&connection.peer, server.is_none() && is_translated(worker, target, head));
     let sending = connection.send(head, fields.as_slice(), fields.body_of(request), &request.exchange);
@@ -112,10 +125,9 @@ async fn send_http1(
     target: &Target<'_>,
     endpoint: &Endpoint,
     server: Option<Rc<Server>>,
-    request: &OutgoingRequest,
-    head: &RequestHead,
-    mark: &Mark,
+    message: Message<'_>,
 ) -> AttemptResult {
+    let Message { request, head, mark, tally } = message;
     let key = pool_key(target, endpoint).with_server(server.clone());
     let checkout = worker.pools.http1(key, head, &request.exchange, request.login());
     let connection = match checkout.idle() {
@@ -129,6 +141,7 @@ async fn send_http1(
     };
     let peer = Rc::clone(&connection.peer);
     target.set_peer(&peer);
+    tally.set_connected(&peer);
     let direct = server.is_some().then_some(DirectConnection::of(connection.is_reused()));
     let fields = mark.fields(&peer, false);
     let is_promised =

@@ -1,6 +1,7 @@
 //! Counts a request as its caller experiences it: for outlier detection, for failover, and for the dashboard. All three get
 //! the same [`Ending`] from here, also if the request times out, is abandoned, or fails in its trailers.
 
+mod aborts;
 mod body;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use isthmus_http::{Body, Method, Response, body::Length};
+use isthmus_http::{Body, Response, body::Length};
 use isthmus_mesh::{
     ending::Ending,
     request::{
@@ -29,7 +30,7 @@ use isthmus_mesh::{
 
 use super::{Outcome, OutgoingRequest, Target, attempt_error::AttemptError, retry_state::sidecar_failure};
 use crate::{
-    clock::{Expiry, now},
+    clock::now,
     protocol::{
         body::upload::Upload,
         mesh_headers::DENIED,
@@ -39,7 +40,7 @@ use crate::{
     upstream::{
         cluster::{Rejection, UpstreamCluster},
         endpoint_stats::EndpointStats,
-        path::PathState,
+        pool::Peer,
     },
     worker::{Worker, connections::Waiter, routed::RoutedConnection},
 };
@@ -71,10 +72,21 @@ pub(super) struct LastAttempt {
     cluster: Arc<UpstreamCluster>,
     /// `None` while a connection to a remote cluster is opened.
     endpoint: Option<Arc<EndpointStats>>,
+    link: Link,
     /// `None` once the attempt is counted.
     began: Option<Duration>,
     /// True if its response began well, and may still fail.
     is_undecided: bool,
+}
+
+/// The connection of an attempt.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Link {
+    Connecting,
+    /// It leads to a sidecar that knows offers.
+    ToSidecar,
+    /// It leads to an application, or to another kind of proxy.
+    ToOther,
 }
 
 /// How far an attempt has got.
@@ -137,12 +149,20 @@ impl<'a> Tally<'a> {
     /// Notes that an attempt begins. Returns the one before it.
     pub(super) fn begin_attempt(&self, cluster: &Arc<UpstreamCluster>, began: Duration) -> Option<LastAttempt> {
         let cluster = Arc::clone(cluster);
-        self.last.replace(Some(LastAttempt { cluster, endpoint: None, began: Some(began), is_undecided: false }))
+        let link = Link::Connecting;
+        self.last.replace(Some(LastAttempt { cluster, endpoint: None, link, began: Some(began), is_undecided: false }))
     }
 
     pub(super) fn set_endpoint(&self, endpoint: &Arc<EndpointStats>) {
         if let Some(last) = &mut *self.last.borrow_mut() {
             last.endpoint = Some(Arc::clone(endpoint));
+        }
+    }
+
+    /// Notes that the attempt has its connection.
+    pub(super) fn set_connected(&self, peer: &Peer) {
+        if let Some(last) = &mut *self.last.borrow_mut() {
+            last.link = if peer.knows_offers { Link::ToSidecar } else { Link::ToOther };
         }
     }
 
@@ -171,6 +191,7 @@ impl<'a> Tally<'a> {
         }
         let Some(began) = last.began.take() else { return };
         let mut delivery = Delivery::Failed;
+        let mut is_served = false;
         let is_failure = match result.as_ref().map(|outcome| &outcome.response) {
             Ok(Ok(response)) => {
                 let ending = ending_of(response);
@@ -182,7 +203,7 @@ impl<'a> Tally<'a> {
                 let is_pool_full = self.target.policy.outlier_detection.rules.is_none()
                     && sidecar_failure(response) == Some(ResponseFlag::UpstreamOverflow);
                 if sidecar_failure(response) != Some(ResponseFlag::UpstreamConnectionFailure) {
-                    delivery = if declines_by_itself { Delivery::Guarded } else { Delivery::Unguarded };
+                    delivery = if declines_by_itself { Delivery::Guarded } else { self.delivery_by_link(last) };
                 }
                 if !last.is_undecided && !is_excused && !is_pool_full {
                     let policy = &self.target.policy.outlier_detection;
@@ -193,9 +214,7 @@ impl<'a> Tally<'a> {
                         delivery,
                     );
                 }
-                if let Some(session) = self.reported_session().filter(|_| !ending.is_failure() && !last.is_undecided) {
-                    last.cluster.note_served_session(session);
-                }
+                is_served = !ending.is_failure() && !last.is_undecided;
                 ending.is_failure()
             }
             // These errors say nothing about the health of the cluster.
@@ -203,13 +222,17 @@ impl<'a> Tally<'a> {
             Err(error) if error.path_lost || error.is_path_silent => true,
             Ok(Err(_)) | Err(_) => {
                 if !result.as_ref().is_err_and(|error| !error.is_sent) {
-                    delivery = Delivery::Unguarded;
+                    delivery = self.delivery_by_link(last);
                 }
                 self.observe(last, RequestResult::NoResponse, delivery);
                 true
             }
         };
         self.record_attempt(last, is_failure, delivery, began);
+        // This comes last, because the latency of a key that was only just invented must not pass for that of a user.
+        if let Some(session) = self.reported_session().filter(|_| is_served) {
+            last.cluster.note_served_session(session);
+        }
     }
 
     /// Counts that the endpoint of the last attempt has declined it.
@@ -240,36 +263,6 @@ impl<'a> Tally<'a> {
         } else {
             // The endpoint judges by the offers whether it fails many sessions, so they must not be throttled as futile.
             self.spill.take();
-        }
-    }
-
-    /// Counts a request whose client has given up, or whose route's timeout has passed.
-    pub(super) fn give_up(&self) {
-        if self.is_counted.replace(true) {
-            return;
-        }
-        let now = now();
-        let has_waited = self.request.head.method != Method::CONNECT && !self.target.is_mirror;
-        let is_overdue = has_waited && self.target.state.experience.lock().abandoned(self.route, self.wait(now), now);
-        let is_timed_out = self.target.expiry.is_some_and(Expiry::is_set);
-        let is_unanswered = is_overdue || is_timed_out;
-        let last = self.last.borrow();
-        if let Some(last) = &*last
-            && let Some(began) = last.began
-        {
-            // A silent tunnel says nothing about the endpoint.
-            let is_silent =
-                self.is_remote(last) && self.worker.shared.path_state(&last.cluster.cluster) >= PathState::Overdue;
-            let was_connecting = self.target.details.is_some_and(|details| details.attempted_peer.borrow().is_none());
-            let delivery = if was_connecting || is_silent { Delivery::Failed } else { Delivery::Unguarded };
-            if is_unanswered && !is_silent && (is_timed_out || was_connecting || self.target.counts_aborts()) {
-                self.observe(last, RequestResult::NoResponse, delivery);
-            }
-            self.record_attempt(last, is_unanswered, delivery, began);
-        }
-        self.record_request(last.as_ref(), if is_unanswered { Ending::Unanswered } else { Ending::Success }, now);
-        if self.spill.borrow().is_some() {
-            self.target.state.experience.lock().spilled(false, now);
         }
     }
 
@@ -354,6 +347,17 @@ impl<'a> Tally<'a> {
             && outcome.response.as_ref().is_ok_and(|response| sidecar_failure(response).is_none())
     }
 
+    /// Returns how far an attempt has got that was sent, if no response shows that its sidecar declines by itself.
+    fn delivery_by_link(&self, attempt: &LastAttempt) -> Delivery {
+        // The sidecar itself may be what hangs. If no key has ever returned to the endpoint, no served session can prove
+        // that, and an ejection costs no session its state.
+        let is_guarded = attempt.link == Link::ToSidecar
+            && self.session.is_some()
+            && self.may_spill.get()
+            && attempt.endpoint.as_ref().is_some_and(|endpoint| endpoint.has_returning_sessions());
+        if is_guarded { Delivery::Guarded } else { Delivery::Unguarded }
+    }
+
     fn wait(&self, now: Duration) -> Wait {
         Upload::wait(self.target.upload, now.saturating_sub(self.began))
     }
@@ -377,13 +381,16 @@ impl<'a> Tally<'a> {
         self.session.filter(|_| !self.target.is_mirror)
     }
 
-    /// Neither the results of a mirrored copy nor the repeated failures of one session are reported as attempts, so that they
-    /// cannot fail the service over. The failures still show among the requests.
+    /// Neither the results of a mirrored copy nor the repeated failures or slow responses of one session are reported as
+    /// attempts, so that they cannot fail the service over. They still show among the requests.
     fn record_attempt(&self, attempt: &LastAttempt, is_failure: bool, delivery: Delivery, began: Duration) {
-        let suspect = self.reported_session().filter(|_| is_failure && delivery != Delivery::Failed);
-        if !self.target.is_mirror && suspect.is_none_or(|session| attempt.cluster.note_failed_session(session)) {
-            let wait = Upload::wait(self.target.upload, now().saturating_sub(began));
-            attempt.cluster.record_attempt(self.worker.number, is_failure, wait.duration());
+        if self.target.is_mirror {
+            return;
+        }
+        let latency = Upload::wait(self.target.upload, now().saturating_sub(began)).duration();
+        match self.session.filter(|_| delivery != Delivery::Failed) {
+            Some(session) => attempt.cluster.record_attempt_of(session, self.worker.number, is_failure, latency),
+            None => attempt.cluster.record_attempt(self.worker.number, is_failure, latency),
         }
     }
 
@@ -408,10 +415,4 @@ fn take_rejection(response: &mut Response, ending: Ending) -> Option<Rejection> 
         return None;
     }
     Some(if response.headers.remove(DENIED) { Rejection::Denied } else { Rejection::Rejected })
-}
-
-impl Drop for Tally<'_> {
-    fn drop(&mut self) {
-        self.give_up();
-    }
 }

@@ -1,4 +1,5 @@
-//! Decides which failures of sessions the load report counts against a cluster, and so the limits of a FailoverPolicy.
+//! Decides which failures and latencies of sessions the load report counts against a cluster, and so the limits of a
+//! FailoverPolicy.
 //!
 //! Control compares the reports of different proxies, but all users of an ingress or a front end are in one report. So
 //! the proxy leaves out what a single client keeps failing at, for as long as the cluster serves other clients.
@@ -10,10 +11,12 @@ use isthmus_mesh::request::{
     remarks::Remarks,
 };
 
-use super::recent::Recent;
+use super::{
+    client::{Client, Run, Sender},
+    latency::Latencies,
+    recent::Recent,
+};
 
-/// The failures of one client in a row that count. If a fault hits several clients at random, few of their runs are longer.
-const COUNTED_IN_A_ROW: u32 = 3;
 /// A proxy that serves this many callers sees the addresses of its users. With fewer, a caller may be a front end.
 const MANY_CALLERS: usize = 3;
 
@@ -28,18 +31,11 @@ pub(crate) struct ClusterSessions {
     returns: u64,
     /// The number of those bits.
     successes: u32,
-    /// The client that has failed last, and its failures since that of another client.
-    run: Option<(Client, u32)>,
+    failures: Run,
     is_last_result_failure: bool,
     /// True if two clients have failed with no success since the first of them.
     fails_several: bool,
-}
-
-/// The closest that a proxy gets to one user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Client {
-    Caller(u64),
-    Key(u64),
+    latencies: Latencies,
 }
 
 impl ClusterSessions {
@@ -60,23 +56,44 @@ impl ClusterSessions {
 
     /// Notes a failure, and returns true if it counts.
     pub(crate) fn fail(&mut self, session: Session, now: Duration) -> bool {
-        let client = if self.callers.at(now).count() >= MANY_CALLERS {
-            Client::Caller(session.caller)
-        } else if self.has_returning_sessions() && !self.served.contains(session) {
-            // One client can invent any number of such keys, so only the sessions of users can show a fault.
-            return !self.serves_others(now);
-        } else if session.key == Remarks::NEW_SESSION {
-            // Most requests have no session here, so they stand for many clients.
-            return true;
-        } else {
-            Client::Key(session.key)
+        let client = match self.sender(session, now) {
+            Sender::One(client) => client,
+            // Only the sessions of users can show a fault.
+            Sender::Stranger => return !self.serves_others(now),
+            Sender::Many => return true,
         };
         self.keys.remove(session.key);
-        let earlier = self.run.filter(|(last, _)| *last == client).map_or(0, |(_, failures)| failures);
-        self.fails_several |= earlier == 0 && self.is_last_result_failure;
+        self.failures.add(client);
+        self.fails_several |= self.failures.has_just_begun() && self.is_last_result_failure;
         self.is_last_result_failure = true;
-        self.run = Some((client, earlier.saturating_add(1)));
-        earlier < COUNTED_IN_A_ROW || !self.serves_others(now)
+        self.failures.is_short() || !self.serves_others(now)
+    }
+
+    /// Notes the latency of an attempt, and returns the latency that counts. It is called before [`Self::serve`].
+    pub(crate) fn counted_latency(&mut self, session: Session, latency: Duration, now: Duration) -> Duration {
+        match self.sender(session, now) {
+            Sender::One(client) => {
+                // A health check has no key, and may be fast while all users wait.
+                if session.counted_key() != Remarks::NEW_SESSION {
+                    self.latencies.add_witness(client, latency, now);
+                }
+                self.latencies.count(client, latency, now)
+            }
+            Sender::Stranger => self.latencies.count_stranger(latency, now),
+            Sender::Many => latency,
+        }
+    }
+
+    fn sender(&self, session: Session, now: Duration) -> Sender {
+        if self.callers.at(now).count() >= MANY_CALLERS {
+            Sender::One(Client::Caller(session.caller))
+        } else if self.has_returning_sessions() && !self.served.contains(session) {
+            Sender::Stranger
+        } else if session.key == Remarks::NEW_SESSION {
+            Sender::Many
+        } else {
+            Sender::One(Client::Key(session.key))
+        }
     }
 
     /// Returns true if a quarter of the requests are of sessions that were served before. The keys of a cache may all
@@ -139,5 +156,51 @@ mod tests {
         let mut cluster = ClusterSessions::default();
         (1..=100).for_each(|key| cluster.serve(session(0, key), NOW));
         assert_eq!(counted(&mut cluster, |request| 1_000 + request, NOW), 100);
+    }
+
+    const FAST: Duration = Duration::from_millis(10);
+    const SLOW: Duration = Duration::from_secs(2);
+
+    /// Serves a request, and returns true if it counts as slow.
+    fn is_slow(cluster: &mut ClusterSessions, session: Session, latency: Duration, now: Duration) -> bool {
+        let counted = cluster.counted_latency(session, latency, now);
+        cluster.serve(session, now);
+        counted > FAST
+    }
+
+    /// Lets caller 0 get 100 slow responses, each after a response to key 1. Returns how many of the 100 count as slow.
+    fn slow_beside(mut cluster: ClusterSessions, of_other: Duration, key: impl Fn(u64) -> u64) -> usize {
+        let counts = |request: &u64| {
+            is_slow(&mut cluster, session(1, 1), of_other, NOW);
+            is_slow(&mut cluster, session(0, key(*request)), SLOW, NOW)
+        };
+        (0..100).filter(counts).count()
+    }
+
+    #[test]
+    fn the_slow_responses_of_one_client_stop_counting_while_others_are_fast() {
+        assert_eq!(slow_beside(serving(1), FAST, |_| 30), 3);
+        assert_eq!(slow_beside(serving(1), FAST, |request| 1_000 + request), 0, "it invents keys");
+        assert_eq!(slow_beside(serving(10), FAST, |request| 10 + request % 2 * 10), 3, "it has several sessions");
+    }
+
+    #[test]
+    fn all_slow_responses_count_if_another_client_waits_too() {
+        assert_eq!(slow_beside(serving(1), SLOW, |_| 30), 100);
+        assert_eq!(slow_beside(serving(1), SLOW, |request| 1_000 + request), 100);
+        let mut cluster = serving(1);
+        is_slow(&mut cluster, session(0, 1), SLOW, NOW);
+        assert!((0..100).all(|_| is_slow(&mut cluster, session(0, 2), SLOW, NOW)), "one client sends most requests");
+    }
+
+    #[test]
+    fn all_slow_responses_count_if_only_health_checks_have_been_fast_lately() {
+        let later = Duration::from_secs(60);
+        let mut cluster = serving(1);
+        is_slow(&mut cluster, session(0, 1), FAST, NOW);
+        for _ in 0..100 {
+            is_slow(&mut cluster, session(0, Remarks::NEW_SESSION), FAST, later);
+            assert!(is_slow(&mut cluster, session(0, 2), SLOW, later));
+        }
     }
 }

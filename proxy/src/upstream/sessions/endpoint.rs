@@ -21,6 +21,7 @@ pub(crate) struct EndpointSessions {
     /// The keys that have counted since the last success or ejection.
     counted: Vec<u64>,
     failing_since: Option<Duration>,
+    has_returning_sessions: bool,
 }
 
 impl EndpointSessions {
@@ -29,8 +30,14 @@ impl EndpointSessions {
         if session.counted_key() != Remarks::NEW_SESSION {
             self.callers.add(session.caller, now);
         }
+        self.has_returning_sessions = self.has_returning_sessions || self.log.has_served(session);
         self.log.serve(session);
         self.end_failures();
+    }
+
+    /// Returns true if any key has been served more than once.
+    pub(crate) fn has_returning_sessions(&self) -> bool {
+        self.has_returning_sessions
     }
 
     /// Ends the run of failures.
@@ -95,6 +102,15 @@ mod tests {
             [true, false].map(|is_guarded| endpoint.fail(session(1, 200), 5, is_guarded, PATIENCE)),
             [false, true]
         );
+    }
+
+    #[test]
+    fn sessions_return_once_a_key_is_served_again() {
+        let mut endpoint = serving();
+        (0..2).for_each(|_| endpoint.serve(session(1, Remarks::NEW_SESSION), Duration::ZERO));
+        assert!(!endpoint.has_returning_sessions());
+        [1, 100].into_iter().for_each(|key| endpoint.serve(session(1, key), Duration::ZERO));
+        assert!(endpoint.has_returning_sessions());
     }
 
     #[test]

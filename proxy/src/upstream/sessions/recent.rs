@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A client that has not been served for this time may have left, and so no longer speaks for its upstream.
-const MAX_AGE: Duration = Duration::from_secs(60);
+pub(super) const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// The last `N` different numbers, each with its time. The newest comes first.
 #[derive(Debug, Default)]

@@ -114,7 +114,8 @@ async fn the_aborts_of_one_session_move_no_other() {
     let mut mesh = YamlMesh::start("").await;
     for outliers in ["", ", outlierDetection: {consecutive5xxErrors: 1}"] {
         mesh.apply(&policy("details", &format!("{BY_HEADER}{outliers}"))).await;
-        for client in [&mesh.clients("details")[1], &mesh.clients("details")[4]] {
+        // A client of HTTP/1.1 gives up by closing its connection, and one of HTTP/2 by resetting its stream.
+        for client in &[0, 1, 3, 4].map(|index| mesh.clients("details").remove(index)) {
             let before = homes(client, &[]).await;
             let impatient =
                 || tokio::time::timeout(Duration::from_secs(1), visit(client, "unlucky", &[("x-hang", "1")]));
@@ -123,6 +124,26 @@ async fn the_aborts_of_one_session_move_no_other() {
                 assert_eq!(homes(client, &[]).await, before, "{outliers} {client:?}");
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn an_endpoint_that_hangs_for_many_sessions_loses_them() {
+    let mesh = YamlMesh::start(&policy("details", BY_HEADER)).await;
+    for client in [&mesh.clients("details")[0], &mesh.clients("details")[3]] {
+        for _ in 0..2 {
+            homes(client, &[]).await;
+        }
+        let impatient = |visitor| async move {
+            let user = format!("visitor-{visitor}");
+            tokio::time::timeout(Duration::from_secs(1), visit(client, &user, &[("x-hang-details-v1", "1")])).await
+        };
+        join_all((0..VISITORS).map(impatient)).await;
+        eventually("all sessions have left", || async {
+            let homes = homes(client, &[]).await;
+            if homes == ["details-v2"; VISITORS] { Ok(()) } else { Err(format!("{client:?} {homes:?}")) }
+        })
+        .await;
     }
 }
 
