@@ -5,6 +5,7 @@ pub mod api_server;
 mod conditions;
 pub mod directory;
 pub mod files;
+mod gateway_ages;
 pub mod gateway_api;
 mod imports;
 pub mod istio_roots;

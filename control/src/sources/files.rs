@@ -6,10 +6,11 @@ use isthmus_config::{
     compile::finding,
     resource::{Object, cost::MAX_FILE_BYTES, parse_documents, recover_policies},
 };
-use isthmus_runtime::{disk, drain::Drain};
+use isthmus_runtime::{disk, drain::Drain, wall_clock::unix_ms};
 
 use super::{
     directory,
+    gateway_ages::GatewayAges,
     last_valid::{Unreadable, ValidatedFiles},
     parser::Parser,
     rejected_policies::RejectedPolicies,
@@ -37,6 +38,7 @@ pub struct Source {
     validated_files: ValidatedFiles<Arc<Objects>>,
     policies: RejectedPolicies,
     unique: UniqueObjects,
+    gateway_ages: GatewayAges,
     /// The files with errors, as they were published last.
     invalid: Arc<Vec<FileStatus>>,
     /// The entries of the directory that are not read, each with the reason.
@@ -58,7 +60,7 @@ impl Source {
         let aside = disk::aside(&file);
         let (state_files, saved) = SavedTexts::open(file)?;
         let loaded = saved.is_some();
-        let SavedState { texts, winners, rejected, unopened, .. } = saved.unwrap_or_default();
+        let SavedState { texts, winners, rejected, unopened, gateway_times_ms, .. } = saved.unwrap_or_default();
         let mut validated_files =
             ValidatedFiles::from_saved(texts, parse_saved_file).with_rejected(rejected, parse_file);
         // They go on denying even if their folder cannot be listed any more.
@@ -67,7 +69,10 @@ impl Source {
                 .mark_unreadable(&name, Unreadable { reason: "it is not read yet".into(), partial_text: None });
         }
         let mut policies = RejectedPolicies::default();
-        let unique = UniqueObjects::from_saved(&policies.active(&validated_files, recover_policies), &winners);
+        let active = policies.active(&validated_files, recover_policies);
+        let unique = UniqueObjects::from_saved(&active, &winners);
+        let gateway_ages =
+            if loaded { GatewayAges::from_saved(gateway_times_ms, &active) } else { GatewayAges::default() };
         Ok(Self {
             directory,
             reader: directory::Reader::default(),
@@ -78,6 +83,7 @@ impl Source {
             validated_files,
             policies,
             unique,
+            gateway_ages,
             invalid: Arc::default(),
             skipped: Arc::default(),
             list_error: None,
@@ -156,6 +162,7 @@ impl Source {
         let mut files = self.validated_files.invalid_statuses();
         let mut active = self.unique.update(&self.policies.active(&self.validated_files, recover_policies), &mut files);
         unopened::deny(&mut active, &self.validated_files);
+        let active = self.gateway_ages.update(&active, unix_ms());
         if let Some(reason) = self.list_error.clone() {
             let file = self.directory.display().to_string();
             let error =
@@ -213,6 +220,7 @@ impl Source {
         let last_read = self.validated_files.unknown().flat_map(|name| self.validated_files.rejected_at(name));
         state.rejected.extend(last_read.map(|(file, text)| (file.to_owned(), text.to_string())));
         state.unopened = self.validated_files.unknown().cloned().collect();
+        state.gateway_times_ms.clone_from(self.gateway_ages.times_ms());
         state
     }
 }

@@ -29,6 +29,9 @@ pub(super) struct SavedState {
     /// The files and folders that deny all requests, because nothing is known of their content.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) unopened: Vec<String>,
+    /// When each Gateway was first read, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) gateway_times_ms: BTreeMap<String, u64>,
     /// Set if segments may continue this file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<u64>,
@@ -160,7 +163,10 @@ impl SavedTexts {
     /// Returns `None` if everything must be written.
     fn changes_to(&self, state: &SavedState) -> Option<Changes> {
         let written = self.chain.base().filter(|old| {
-            old.winners == state.winners && old.rejected == state.rejected && old.unopened == state.unopened
+            old.winners == state.winners
+                && old.rejected == state.rejected
+                && old.unopened == state.unopened
+                && old.gateway_times_ms == state.gateway_times_ms
         })?;
         let mut changes = Changes { generation: written.generation?, texts: BTreeMap::new(), edits: BTreeMap::new() };
         for file in changed_keys(&written.texts, &state.texts, is_same) {

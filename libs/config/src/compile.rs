@@ -69,6 +69,7 @@ mod service;
 mod service_import;
 mod service_index;
 mod shared;
+mod shared_listener;
 mod shared_objects;
 mod shared_sources;
 mod sidecar;

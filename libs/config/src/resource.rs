@@ -60,7 +60,8 @@ pub struct Metadata {
     /// Annotations.
     #[serde(default)]
     pub annotations: BTreeMap<String, String>,
-    /// The `creationTimestamp` from the API server in Unix milliseconds. Objects from files have none.
+    /// The `creationTimestamp` from the API server in Unix milliseconds. Objects from files usually have none, but
+    /// control gives their Gateways one.
     #[serde(default, rename = "creationTimestamp", deserialize_with = "unix_ms", skip_serializing)]
     pub created_ms: Option<u64>,
 }

@@ -1,6 +1,7 @@
 //! Compiles one Gateway with the Secrets that it names, or one object with routes for Gateways.
 
 mod binding;
+mod claims;
 mod conflicts;
 pub(super) mod credentials;
 pub mod gateway_api;

@@ -102,7 +102,6 @@ impl SharedObjects {
         resources: &mut Resources,
     ) -> usize {
         let has_new_config = self.mesh_config.as_ref() != Some(sources.mesh_config());
-        self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
         let mut due = self.outdated_units(outdated);
         let mut changed = self.server_hosts.update(sources.objects.named(), outdated.named);
         changed.extend(self.ingresses.update(sources.objects, outdated.named));
@@ -128,6 +127,7 @@ impl SharedObjects {
             }
             count += 1;
         }
+        self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
         count
     }
 
@@ -216,6 +216,9 @@ impl SharedObjects {
             for (gateway, attachment) in new.gateways.iter().zip(output.attachments) {
                 self.attachments.set(gateway, id, Some(attachment), resources);
             }
+        }
+        if let Unit::Gateway(id) = &unit {
+            self.conflicts.set_listeners(id, output.shared_listeners);
         }
         self.findings.remove(&unit);
         if !output.findings.is_empty() {

@@ -33,6 +33,7 @@ use super::{
         compiled_service::{CompiledService, Services},
         destinations, managed,
     },
+    shared_listener::SharedListener,
 };
 
 type Labels = BTreeMap<String, String>;
@@ -59,6 +60,8 @@ pub(super) struct SharedOutput {
     /// The statuses for the Gateway API, each with its key.
     pub(super) statuses: Vec<(String, Status)>,
     pub(super) attachments: Vec<Attachment>,
+    /// The listeners that a Gateway of the Gateway API has at the cluster's ingress.
+    pub(super) shared_listeners: Vec<SharedListener>,
     /// The pools of Sidecar objects, by the `origin` of their scope.
     pub(super) inbound_pools: BTreeMap<String, InboundPools>,
 }

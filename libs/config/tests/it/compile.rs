@@ -14,6 +14,7 @@ mod export_to;
 mod filters;
 mod findings;
 mod gateway_api;
+mod gateway_conflicts;
 mod gateway_names;
 mod imports;
 mod incremental;

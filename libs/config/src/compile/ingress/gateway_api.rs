@@ -58,6 +58,7 @@ pub(super) fn compile(
             if let Some(gateway) = Gateway::new(located, spec, sources, &catalog, &mut report) {
                 output.resources =
                     server::resources(&gateway, attachments, sources.objects.named(), &mut report.findings);
+                output.shared_listeners = gateway.shared_listeners();
                 gateway.report(attachments, &mut report);
             }
         }

@@ -101,7 +101,7 @@ impl NamespaceLimits {
             return;
         }
         let mut objects: Vec<_> = group.objects.iter().collect();
-        objects.sort_by_key(|&(_, object)| (object.metadata.created_ms, &object.metadata.name));
+        objects.sort_by_key(|&(_, object)| (object.metadata.created_ms.unwrap_or_default(), &object.metadata.name));
         let mut total = Cost::default();
         for (count, (place, object)) in objects.into_iter().enumerate() {
             let too_many = (count >= max_count).then(|| format!("{max_count}; let one select several workloads"));

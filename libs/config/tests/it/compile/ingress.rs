@@ -108,8 +108,9 @@ fn the_first_gateway_keeps_its_hosts_and_no_other_server_bypasses_client_certifi
         routes("b/r", "g", "*", "/"),
         secret("istio-system", "site", ""),
     ]);
+    // These files have no ages, so the first Gateway is told of each conflict too.
     let conflicts = ["spec.servers[0].hosts[0]", "spec.servers[0].port"].map(|field| (Kind::TakesPrecedence, field));
-    assert_eq!(finding_fields(&compiled), conflicts);
+    assert_eq!(finding_fields(&compiled), [conflicts, conflicts].concat());
     let listener = listener(&compiled, 443, Api::Istio);
     assert_eq!(route_names(&listener, Some("admin.test"), "admin.test").unwrap(), "a/r");
     assert_eq!(route_names(&listener, Some("www.test"), "other.test").unwrap(), "b/r");

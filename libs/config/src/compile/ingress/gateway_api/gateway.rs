@@ -24,6 +24,7 @@ use crate::{
             },
         },
         inputs::{located::Located, named::ObjectId},
+        shared_listener::SharedListener,
         shared_sources::SharedSources,
     },
     resource::{
@@ -130,6 +131,26 @@ impl<'a> Gateway<'a> {
             None if self.is_deployed() => Proxies::deployed(self.located.namespace(), self.deployment()),
             None => Proxies::of_cluster(),
         }
+    }
+
+    /// Returns its valid listeners if the cluster's ingress serves it.
+    pub(super) fn shared_listeners(&self) -> Vec<SharedListener> {
+        let is_shared = self.manual.as_ref().map_or(!self.is_deployed(), |(_, proxies)| proxies.are_of_cluster());
+        if !is_shared || self.rejection.is_some() {
+            return vec![];
+        }
+        let served = self.listeners.iter().enumerate().filter(|(_, listener)| listener.is_served());
+        let shared = served.map(|(index, Listener { spec, .. })| SharedListener {
+            index,
+            port: spec.port,
+            protocol: match spec.protocol.as_str() {
+                "HTTP" => "HTTP",
+                "HTTPS" | "TLS" => "TLS",
+                _ => "TCP",
+            },
+            host: spec.hostname.as_str().into(),
+        });
+        shared.collect()
     }
 
     /// Returns why it is not accepted.

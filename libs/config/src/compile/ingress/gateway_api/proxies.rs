@@ -39,6 +39,12 @@ impl Proxies {
         Self::with_label(SYSTEM_NAMESPACE, INGRESS_ACCOUNT.into(), ("istio", INGRESS_ACCOUNT))
     }
 
+    /// Returns true if they are the cluster's ingress.
+    pub(super) fn are_of_cluster(&self) -> bool {
+        SHARED_NAMESPACES.contains(&self.pods.namespace.as_str())
+            && self.pods.selector.get("istio").is_some_and(|role| role == INGRESS_ACCOUNT)
+    }
+
     fn with_label(namespace: &str, account: String, (label, value): (&str, &str)) -> Self {
         let selector = BTreeMap::from([(label.into(), value.into())]);
         Self { pods: ServicePorts { namespace: namespace.into(), selector, ports: vec![] }, accounts: [account].into() }
