@@ -114,14 +114,18 @@ fn known_namespaces(active: &Files, text: &str, root: &str) -> BTreeSet<String> 
         _ => object.metadata.namespace.as_str(),
     });
     let names: BTreeSet<_> = of_objects.chain(DEFAULT_ROOTS).chain([root]).collect();
-    names.into_iter().map(str::to_owned).chain(namespaces_of_text(text).into_iter().flatten()).collect()
+    names.into_iter().map(str::to_owned).chain(namespaces_of_text(text, None).into_iter().flatten()).collect()
 }
 
 /// Returns a guard whose namespace cannot exist once for each namespace that it may be meant for. If that may be any, the
 /// guard moves to the root.
 fn in_possible_namespaces(policy: &Arc<Object>, file: &str, known: &BTreeSet<String>, root: &str) -> Vec<Arc<Object>> {
-    let mut namespaces = meant_namespaces(&policy.metadata.namespace, known.iter().map(String::as_str));
-    namespaces.extend(folder_of_namespace(file).map(|(_, namespace)| namespace.to_owned()));
+    let written = &policy.metadata.namespace;
+    let of_folder = folder_of_namespace(file).map(|(_, namespace)| namespace);
+    // If the name fits the namespace of its folder, no similar namespace is meant.
+    let fits_folder = !meant_namespaces(written, of_folder.into_iter()).is_empty();
+    let mut namespaces = meant_namespaces(written, known.iter().map(String::as_str).filter(|_| !fits_folder));
+    namespaces.extend(of_folder.map(str::to_owned));
     if namespaces.is_empty() {
         namespaces.insert(root.to_owned());
     }
@@ -171,7 +175,11 @@ fn names_after_damage(policy: &Object) -> [(&str, &str); 2] {
 
 /// Returns true if a policy is invalid and has one of the [`names_after_damage`] of earlier policies.
 fn is_damaged_version(policy: &Object, names: &HashSet<(&str, &str)>) -> bool {
-    policy.is_stand_in() && names.contains(&(policy.body.kind(), policy.metadata.name.as_str()))
+    let kind = policy.body.kind();
+    let name = policy.metadata.name.as_str();
+    // A text that ends before its namespace may end within its name.
+    let is_cut_name = || names.iter().any(|(old_kind, old_name)| *old_kind == kind && old_name.starts_with(name));
+    policy.is_stand_in() && (names.contains(&(kind, name)) || policy.guards_unknown_namespace() && is_cut_name())
 }
 
 #[cfg(test)]
@@ -235,6 +243,41 @@ mod tests {
         assert_eq!(denied(FILE, "istio_system"), ["istio-system"]);
         assert_eq!(denied(FILE, "${NAMESPACE}"), ["isthmus-system"]);
         assert_eq!(denied("blogs.namespace/a.yaml", "${NAMESPACE}"), ["blogs"]);
+    }
+
+    #[test]
+    fn a_namespace_that_is_cut_off_or_cut_short_is_neither_default_nor_its_fragment() {
+        let denied = |file: &str, metadata: &str| {
+            let mut files = ValidatedFiles::default();
+            let text = format!("apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata:{metadata}");
+            let others = policy("a", "DENY").replace("shop", "blogs") + &policy("a", "DENY").replace("shop", "blocks");
+            for (file, text) in [("others.yaml", others), (file, text)] {
+                files.set(file, text.as_str().into(), crate::objects::parse(file, &text).map(Arc::new));
+            }
+            let active = RejectedPolicies::default().active(&files, recover_policies);
+            Vec::from_iter(active[file].iter().map(|policy| policy.metadata.namespace.clone())).join(" ")
+        };
+        for (metadata, outside_folder) in [
+            ("", "isthmus-system"),
+            ("\n  name: \"q", "isthmus-system"),
+            ("\n  name: \"q\nspec: {}\n", "isthmus-system"),
+            ("\n  name: q\n  namesp", "isthmus-system"),
+            ("\n  name: q\n  namespace: \"", "isthmus-system"),
+            ("\n  name: q\n  namespace: \"blo", "blocks blogs"),
+            ("\n  name: q\n  namespace: 'blog\n", "blogs"),
+            (" {name: q, namespace: blo", "blocks blogs"),
+        ] {
+            assert_eq!(denied("blogs.namespace/p.yaml", metadata), "blogs", "{metadata}");
+            assert_eq!(denied(FILE, metadata), outside_folder, "{metadata}");
+        }
+        assert_eq!(denied(FILE, "\n  name: q\nspec: ["), "default");
+        assert_eq!(denied(FILE, "\n  name: q\n  namespace: \"blo\nspec: {}\n"), "blo");
+    }
+
+    #[test]
+    fn a_policy_in_force_that_is_cut_within_its_name_changes_nothing() {
+        let valid = policy("\"admins\"", "DENY");
+        assert_eq!(after(&[&*valid, valid.split("mins").next().unwrap()]), ["admins Deny"]);
     }
 
     #[test]

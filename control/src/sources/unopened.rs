@@ -59,8 +59,9 @@ fn concerned(name: &str, readable: &Files, files: &ValidatedFiles<Arc<Objects>>)
             });
         }
     }
-    for (_, text) in files.rejected_at(name) {
-        namespaces.extend(namespaces_of_text(text).into_iter().collect::<Option<Vec<_>>>()?);
+    for (file, text) in files.rejected_at(name) {
+        let of_folder = folder_of_namespace(file).map(|(_, namespace)| namespace);
+        namespaces.extend(namespaces_of_text(text, of_folder).into_iter().collect::<Option<Vec<_>>>()?);
     }
     Some(namespaces).filter(|namespaces| !namespaces.is_empty())
 }
@@ -138,6 +139,9 @@ mod tests {
         assert_eq!(denied(&[("a.yaml", &broken)], "a.yaml"), ["blogs"]);
         assert_eq!(denied(&[("team/a.yaml", &broken)], "team/"), ["blogs"]);
         assert_eq!(denied(&[("a.yaml", &broken)], "b.yaml"), ["*"]);
+        let cut = "apiVersion: v1\nkind: Service\nmetadata:\n  name: \"a";
+        assert_eq!(denied(&[("a.yaml", cut)], "a.yaml"), ["*"]);
+        assert_eq!(denied(&[("blogs.namespace/a.yaml", cut)], "blogs.namespace/a.yaml"), ["blogs"]);
         for namespace in ["istio-system", "$NAMESPACE"] {
             assert_eq!(denied(&[("a.yaml", &format!("{broken}---\n{}", service(namespace, "1")))], "a.yaml"), ["*"]);
         }

@@ -6,6 +6,7 @@
 //! ```
 
 mod cluster_annotations;
+mod cut_namespace;
 mod deserialize;
 mod document;
 mod fault;

@@ -5,6 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use super::{
     DEFAULT_NAMESPACE, Document, Source,
+    cut_namespace::cut_namespace,
     guards::{self, Fields},
     invalid_policy, invalid_promises, items,
     measure::{self, FileBudget},
@@ -39,11 +40,17 @@ pub fn recover_policies(text: &str) -> Vec<Object> {
     let mut recovery = Recovery { budget, reduced: HashSet::new(), policies: vec![] };
     for document in text::split(text).into_iter().flat_map(text::split_unmarked) {
         match (document.text.len() <= MAX_PARSED_BYTES).then(|| yaml::parse(document)) {
-            Some(Ok(root)) => items(document.line, &root).into_iter().for_each(|(line, item)| recovery.add(line, item)),
+            Some(Ok(root)) => {
+                let items = items(document.line, &root);
+                // The text of a list says nothing about one of its items.
+                let own_text = (items.len() == 1).then_some(document.text);
+                items.into_iter().for_each(|(line, item)| recovery.add(line, item, own_text));
+            }
             Some(Err(_)) | None => {
                 for item in text::split_items(document) {
                     let head = invalid_policy::head_of_text(item);
                     let guard = stand_in(item.line, &head, Fields::Text(item.text), Detail::Reduced);
+                    let guard = guard.map(|guard| with_cut_namespace(guard, &head, item.text));
                     recovery.add_reduced(guard.or_else(|| invalid_promises::from_text(item)));
                 }
             }
@@ -88,11 +95,15 @@ enum Detail {
 }
 
 impl Recovery {
-    fn add(&mut self, line: u64, item: &Node<'_>) {
+    fn add(&mut self, line: u64, item: &Node<'_>, text: Option<&str>) {
         let read = |detail| {
             stand_in(line, item, Fields::Tree(item), detail).or_else(|| invalid_promises::from_tree(line, item))
         };
-        let Some(invalid) = read(Detail::Full) else { return };
+        let Some(mut invalid) = read(Detail::Full) else { return };
+        // Promises follow the metadata, so a FailoverPolicy that has any was not cut there.
+        if let Some(text) = text.filter(|_| !matches!(invalid.body, Body::FailoverPolicy(_))) {
+            invalid = with_cut_namespace(invalid, item, text);
+        }
         let size = measure::size(item);
         if self.budget.charge(Cost { bytes: size, pattern_bytes: 0 }, size).is_some() {
             return self.add_reduced(read(Detail::Reduced));
@@ -135,6 +146,15 @@ fn stand_in(line: u64, head: &Node<'_>, fields: Fields<'_>, detail: Detail) -> O
     let body = guard.body.clone();
     let source = Source { is_partial: true, guard: Some(Arc::new(guard)), ..Source::default() };
     Some(Object { line, metadata, body, source })
+}
+
+/// Takes the namespace from a stand-in if its text is broken at that place.
+fn with_cut_namespace(mut stand_in: Object, head: &Node<'_>, text: &str) -> Object {
+    let kind = guards::kind_of(head, Fields::Text(text)).unwrap_or_default();
+    if let Some(namespace) = cut_namespace(kind, head, text).filter(|namespace| namespace.len() <= MAX_KEPT_BYTES) {
+        stand_in.metadata.namespace = namespace;
+    }
+    stand_in
 }
 
 fn reduce_metadata(Metadata { name, namespace, labels, annotations, .. }: &mut Metadata) {
