@@ -3,17 +3,19 @@
 
 mod audiences;
 
-use std::{net::TcpListener, sync::Arc};
+use std::{net::TcpListener, sync::Arc, time::Duration};
 
 use isthmus_api::SwitchoverRequest;
 use isthmus_control::{
     ca::{self, CaSync},
     failover::single_active::store::{Records, StoreRequest, StoreResponse},
     federation::exchange::Exchange,
+    health::{HealthTracker, SavedState},
     metrics::Metrics,
     objects::{self, SourceSnapshot},
     observe::{Authority, Observer},
     reconciler::{Handle, Input, Outputs, Reconciler, StateFiles},
+    remote_clusters::{Membership, RemoteClusters},
     sources::last_valid::{Listing, ValidatedFiles},
 };
 use isthmus_dashboard::api::Range;
@@ -22,6 +24,7 @@ use isthmus_mesh::{
     statement::single_active::{Record, Term},
 };
 use isthmus_runtime::{disk::StateFile, drain::Drain, grpc, readiness::Readiness, tls::AllowedPeers};
+use isthmus_wire::feed::PathReport;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinHandle, JoinSet},
@@ -166,4 +169,19 @@ fn a_whole_listing_removes_the_files_that_it_lacks() {
     assert!(!files.update(listing("a"), objects::parse));
     assert!(files.update(listing("b"), objects::parse));
     assert_eq!(Vec::from_iter(files.names()), ["b"]);
+}
+
+#[test]
+fn only_the_health_of_a_cluster_is_explained_with_the_error_of_its_path() {
+    let west: isthmus_mesh::name::ClusterName = "west".parse().unwrap();
+    let trust_domain = "west.mesh.test".parse().unwrap();
+    let member = Membership { trust_domain, roots: vec![], key: vec![], addresses: vec![], operator: false };
+    let mut health = HealthTracker::from_saved("east".parse().unwrap(), SavedState::new());
+    let lost =
+        PathReport { cluster: "west".into(), state: "lost".into(), reason: "refused".into(), ..PathReport::default() };
+    health.record_path("gw", lost, 0);
+    health.evaluate(&RemoteClusters { memberships: [(west.clone(), member)].into(), ..RemoteClusters::default() }, 0);
+    let (.., reason) = health.health_of(&west).unwrap();
+    assert_eq!(health.explain(&west, reason, Duration::ZERO), format!("{reason} (refused)"));
+    assert_eq!(health.explain(&west, "ann drains it", Duration::ZERO), "ann drains it");
 }
