@@ -174,6 +174,11 @@ impl EndpointStats {
         self.sessions.lock().as_ref().is_some_and(|sessions| sessions.has_returning_sessions())
     }
 
+    /// See [`EndpointSessions::fails_its_few_sessions`].
+    pub(crate) fn fails_its_few_sessions(&self) -> bool {
+        self.sessions.lock().as_ref().is_some_and(|sessions| sessions.fails_its_few_sessions(now()))
+    }
+
     /// Notes that a request of a session has failed. Returns true if outlier detection should count that. `is_guarded`: the
     /// sidecar of the endpoint sends sessions away by itself.
     pub(crate) fn note_failed_session(&self, session: Session, policy: &OutlierDetection, is_guarded: bool) -> bool {

@@ -83,7 +83,9 @@ impl Target<'_> {
         } else if policy.rules.is_none() && self.has_sessions() {
             // Requests without a key cannot be told apart, so they count as one session together with the new ones.
             let session = session.unwrap_or(Session { caller: 0, key: Remarks::NEW_SESSION, is_new: false });
-            if !stats.note_failed_session(session, policy, is_guarded) {
+            // A proxy that hashes its own address has one session, and only a sidecar could send that away from a hang.
+            let hangs = || result == RequestResult::NoResponse && !is_guarded && stats.fails_its_few_sessions();
+            if !stats.note_failed_session(session, policy, is_guarded) && !hangs() {
                 return;
             }
         }

@@ -13,6 +13,9 @@ use super::recent::Recent;
 /// that would prove its fault may never return.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// This many sessions can prove a fault by their number.
+const ENOUGH_KEYS: usize = 5;
+
 /// The sessions of one endpoint.
 #[derive(Debug, Default)]
 pub(crate) struct EndpointSessions {
@@ -22,6 +25,8 @@ pub(crate) struct EndpointSessions {
     counted: Vec<u64>,
     failing_since: Option<Duration>,
     has_returning_sessions: bool,
+    /// The first keys that were served, up to [`ENOUGH_KEYS`].
+    first_keys: Vec<u64>,
 }
 
 impl EndpointSessions {
@@ -31,6 +36,10 @@ impl EndpointSessions {
             self.callers.add(session.caller, now);
         }
         self.has_returning_sessions = self.has_returning_sessions || self.log.has_served(session);
+        let has_room = self.first_keys.len() < ENOUGH_KEYS;
+        if has_room && session.key != Remarks::NEW_SESSION && !self.first_keys.contains(&session.key) {
+            self.first_keys.push(session.key);
+        }
         self.log.serve(session);
         self.end_failures();
     }
@@ -38,6 +47,14 @@ impl EndpointSessions {
     /// Returns true if any key has been served more than once.
     pub(crate) fn has_returning_sessions(&self) -> bool {
         self.has_returning_sessions
+    }
+
+    /// Returns true if the endpoint has too few sessions to prove a fault by their number, and has long failed them all.
+    /// An ejection then moves no session that is served.
+    pub(crate) fn fails_its_few_sessions(&self, now: Duration) -> bool {
+        (1..ENOUGH_KEYS).contains(&self.first_keys.len())
+            && self.first_keys.iter().all(|key| self.counted.contains(key))
+            && self.failing_since.is_some_and(|since| now.saturating_sub(since) >= PATIENCE)
     }
 
     /// Ends the run of failures.
@@ -102,6 +119,16 @@ mod tests {
             [true, false].map(|is_guarded| endpoint.fail(session(1, 200), 5, is_guarded, PATIENCE)),
             [false, true]
         );
+    }
+
+    #[test]
+    fn an_endpoint_with_few_sessions_is_broken_once_it_has_long_failed_them_all() {
+        let mut endpoint = EndpointSessions::default();
+        (1..=2).for_each(|key| endpoint.serve(session(1, key), Duration::ZERO));
+        endpoint.fail(session(1, 1), 5, false, Duration::ZERO);
+        assert!(!endpoint.fails_its_few_sessions(PATIENCE));
+        endpoint.fail(session(1, 2), 5, false, Duration::ZERO);
+        assert_eq!([Duration::ZERO, PATIENCE].map(|now| endpoint.fails_its_few_sessions(now)), [false, true]);
     }
 
     #[test]
