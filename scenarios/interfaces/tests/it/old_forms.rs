@@ -7,6 +7,7 @@ use std::{
 
 // In two parts, so that this file does not find itself. A deprecated function of another project gets `expect` instead.
 const ALLOWANCE: &str = concat!("allow(", "deprecated");
+const EXPECTATION_UNDER_CLIPPY: &str = concat!("clippy, ", "expect(", "deprecated");
 const MARK: &str = concat!("#![cfg_attr(clippy, ", "deprecated");
 
 /// Returns each Rust file of the checkout, relative to its root, with its text.
@@ -57,6 +58,14 @@ fn only_compat_modules_their_re_exports_and_their_tests_allow_old_forms() {
         }
     }
     assert!(misplaced.is_empty(), "use the current form in place of the old form at {misplaced:#?}");
+}
+
+#[test]
+fn only_one_released_type_in_use_names_an_old_form() {
+    let naming = sources().into_iter().filter(|(_, text)| text.contains(EXPECTATION_UNDER_CLIPPY));
+    let files: Vec<PathBuf> = naming.map(|(file, _)| file).collect();
+    // The variant `Input::Observe` must keep its type. Only `compat` handles that variant.
+    assert_eq!(files, [Path::new("control/src/reconciler/input.rs")]);
 }
 
 #[test]
