@@ -87,10 +87,10 @@ pub mod workers;
 
 pub use config::Config;
 pub use error::Error;
-pub use run::start;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use run::run;
+pub use run::start;
 
 // The names of these modules in release 0.2.0.
 #[doc(hidden)]
