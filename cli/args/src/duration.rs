@@ -19,8 +19,7 @@ pub fn parse_simple_duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(seconds).filter(|total| *total > 0).map(Duration::from_secs).ok_or_else(malformed)
 }
 
-/// Parses a duration like [`parse_simple_duration`], or like Istio: zero and several units are allowed, such as `0s` and
-/// `2m30s`.
+/// Parses a number with one of the units `s`, `m`, `h` and `d`, or a duration as Istio writes it, such as `0s` and `2m30s`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     duration::parse(text).map_or_else(|| parse_simple_duration(text), Ok)
 }

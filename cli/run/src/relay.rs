@@ -19,7 +19,7 @@ use crate::{
     watchdog::{self, Watchdog},
 };
 
-/// Runs the relay for a request of [`launch`](crate::launch). The process must have only one thread.
+/// Runs the relay for a request of `isthmus run`. The process must have only one thread.
 ///
 /// # Errors
 /// Fails if the request is invalid. All later errors are sent as the reply.
