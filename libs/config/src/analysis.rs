@@ -11,6 +11,7 @@ mod ingress_ports;
 #[doc(hidden)]
 pub mod internal;
 mod message;
+mod missing;
 mod unreachable;
 
 use std::{
@@ -116,8 +117,7 @@ impl Contents {
         let mut causes = self.causes.clone();
         for finding in &compiled.findings {
             let document = self.document_at(&finding.file, finding.line);
-            let object = document.and_then(|document| document.object.as_ref());
-            let cause = object.and_then(|object| Cause::of(finding, object, &config, &own_gateways));
+            let cause = document.and_then(|document| Cause::of(finding, document, &config, &own_gateways));
             let Some(message) = self.of_finding(finding, document, cause.as_ref()) else { continue };
             causes.extend(cause.map(|cause| (message.clone(), cause)));
             messages.push(message);
@@ -195,9 +195,6 @@ impl Contents {
 
     fn of_finding(&self, finding: &Finding, document: Option<&Document>, cause: Option<&Cause>) -> Option<Message> {
         let Finding { file, line, field, kind, reason, .. } = finding.clone();
-        if kind == Kind::NoService && reason.split(' ').any(|word| self.imports.contains(word)) {
-            return None;
-        }
         let Some(document) = document else {
             let code = Code::of_finding(kind, "", &field);
             let message = Message::of_error(ObjectError { file, line, field, reason }, code, String::new());
@@ -205,20 +202,19 @@ impl Contents {
             let level = if finding.is_advice { Level::Warning } else { message.level };
             return Some(Message { level, is_advice: finding.is_advice, ..message });
         };
+        let object = document.object.as_ref().filter(|object| !self.misses_import(finding, object))?;
         let code = Code::of_finding(kind, &document.kind, &field);
-        let message = unsuppressed_message(&file, document, (self.level(finding, document), code), (field, reason))?;
+        let level = self.level(finding, document, object);
+        let message = unsuppressed_message(&file, document, (level, code), (field, reason))?;
         // An annotation can hide a message, but would not end the denial.
         let is_shown = cause == Some(&Cause::Denial) || !is_suppressed(document, code);
         is_shown.then_some(Message { is_advice: finding.is_advice, ..message })
     }
 
     /// A missing object is an error only if the files have others of its kind. Otherwise it is probably kept elsewhere.
-    fn level(&self, Finding { kind, reason, .. }: &Finding, document: &Document) -> Level {
-        // The reason names what is missing as `namespace/name`.
-        let namespace =
-            reason.split(' ').find_map(|word| word.split_once('/')).map_or(&*document.namespace, |name| name.0);
-        let has = |kind: &str| self.namespaces.get(kind).is_some_and(|all| all.contains(namespace));
-        let is_error = match kind {
+    fn level(&self, finding: &Finding, document: &Document, object: &Object) -> Level {
+        let has = |kind: &str| self.has_others(kind, finding, object);
+        let is_error = match finding.kind {
             // A policy is often for services that only other clusters have.
             Kind::NoService => has("Service") && document.kind != "FailoverPolicy",
             Kind::NoEndpoints => document.kind == "VirtualService",
@@ -228,7 +224,8 @@ impl Contents {
             }
             Kind::NoProvider => self.namespaces.contains_key("IstioOperator"),
             Kind::NoGateway => has("Gateway"),
-            Kind::NoSecret => has("Secret"),
+            // A Secret that exists lacks only readers, and the files do not show the ones that RBAC adds.
+            Kind::NoSecret => has("Secret") && !self.has_credential(finding, object),
             Kind::TakesPrecedence | Kind::Overridden | Kind::Unsupported => false,
             Kind::NotExported | Kind::ExportConflict(_) => false,
             Kind::NoCluster | Kind::NoCapacity | Kind::NoObjective => false,

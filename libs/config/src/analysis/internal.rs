@@ -11,13 +11,13 @@ use crate::{
         finding::Kind,
         internal::{missing_provider, names_absent_gateway},
     },
-    resource::{Body, Object, istio::waypoint},
+    resource::{Body, Document, Object},
 };
 
 /// What a message is about, where its code does not say so.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A guard cannot be used, and proxies deny requests in its place.
+    /// A guard cannot be used or exceeds a limit, and proxies deny requests in its place.
     Denial,
     /// A selector or a policy names one of the mesh's own gateways by names that the gateway does not have.
     GatewayNames,
@@ -39,8 +39,14 @@ pub fn messages_and_causes(files: &[InputFile]) -> Result<(Vec<Message>, Causes)
 }
 
 impl Cause {
-    pub(super) fn of(finding: &Finding, object: &Object, config: &MeshConfig, gateways: &OwnGateways) -> Option<Self> {
-        if is_denial(finding.kind, object) {
+    pub(super) fn of(
+        finding: &Finding,
+        document: &Document,
+        config: &MeshConfig,
+        gateways: &OwnGateways,
+    ) -> Option<Self> {
+        let object = document.object.as_ref()?;
+        if is_denial(finding.kind, document, object) {
             Some(Self::Denial)
         } else if names_absent_gateway(finding, object, gateways) {
             Some(Self::GatewayNames)
@@ -50,10 +56,11 @@ impl Cause {
     }
 }
 
-fn is_denial(kind: Kind, object: &Object) -> bool {
+fn is_denial(kind: Kind, document: &Document, object: &Object) -> bool {
     match (kind, &object.body) {
-        // An invalid security policy tells of its denial in its error, and one beyond a limit is no unusable guard.
-        (Kind::DeniesAll, body) => !matches!(body, Body::Security(_)) && waypoint::spec_of(object).is_none(),
+        // An invalid security policy tells of its denial in its error.
+        (Kind::DeniesAll, Body::Security(_)) => document.errors.is_empty(),
+        (Kind::DeniesAll, _) => true,
         (Kind::FullyInvalid, Body::EnvoyFilter(_) | Body::TrafficExtension(_) | Body::RateLimit(_)) => {
             object.guard().is_some()
         }

@@ -11,11 +11,17 @@ use super::{
     finding::{Finding, Kind},
     inputs::{
         gateway_names::{Labels, misnamed_callers},
-        hosts::resolve_host,
         workloads::Workloads,
     },
     misplaced::gateway_selectors::selector_of,
     telemetry::missing_providers,
+};
+pub(crate) use super::{
+    gateway_api::backend::destination as backend_destination,
+    inputs::{
+        attached::parent_service,
+        hosts::{resolve_host, services_of, unknown_service},
+    },
 };
 use crate::resource::{Body, Object, istio::security::SecuritySpec};
 

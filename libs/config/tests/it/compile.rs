@@ -25,6 +25,7 @@ mod large_ingress;
 mod limits;
 mod locality;
 mod metadata_keys;
+mod missing_objects;
 mod near_misses;
 mod nothing_ignored;
 mod policies;

@@ -22,7 +22,7 @@ pub(crate) struct Unchecked;
 
 impl Backends for Unchecked {
     fn resolve(&self, route: &Located, to: &Reference, field: &str) -> Result<WeightedDestination, Problem> {
-        destination(route, to, kind_of(to), field)
+        destination(route.namespace(), to, field)
     }
 }
 
@@ -30,8 +30,10 @@ pub(crate) fn kind_of(to: &Reference) -> &str {
     to.kind.as_deref().unwrap_or("Service")
 }
 
-fn destination(route: &Located, to: &Reference, kind: &str, field: &str) -> Result<WeightedDestination, Problem> {
-    let in_namespace = ServiceName::new(to.namespace.as_deref().unwrap_or(route.namespace()), &to.name);
+/// `namespace` is that of the route.
+pub(crate) fn destination(namespace: &str, to: &Reference, field: &str) -> Result<WeightedDestination, Problem> {
+    let kind = kind_of(to);
+    let in_namespace = ServiceName::new(to.namespace.as_deref().unwrap_or(namespace), &to.name);
     let (service, scope) = match (to.group.as_str(), kind) {
         ("", "Service") => (in_namespace, None),
         ("multicluster.x-k8s.io", "ServiceImport") => (in_namespace, Some(HostScope::ClusterSet)),

@@ -15,6 +15,7 @@ use isthmus_mesh::model::{
 };
 
 use super::{
+    analysis::analyzed,
     explain::{get, steps},
     support::{Cluster, with_details, yaml},
 };
@@ -44,6 +45,53 @@ fn a_guard_whose_namespace_cannot_exist_is_a_denial_for_every_pod() {
     };
     assert_eq!(denials_for_pod_in("shop", &[invalid_limit("other")]).len(), 0);
     assert_eq!(denials_for_pod_in("shop", &[invalid_limit("${NAMESPACE}")]).len(), 1);
+}
+
+const SUPPRESS: &str = "annotations: {galley.istio.io/analyze-suppress: '*'}";
+
+/// Returns policies of 0.8 MB each. The comment makes the file long enough for its aliases.
+fn large_policies(count: usize, metadata: &str, target: &str) -> Vec<String> {
+    let paths = format!("&a /{}{}", "x".repeat(4000), ",*a".repeat(200));
+    let spec = format!("spec: {{action: DENY, rules: [{{to: [{{operation: {{paths: [{paths}]}}}}]}}], {target}}}");
+    let policy = |number| yaml(&format!("AuthorizationPolicy shop/p{number}"), metadata, &spec);
+    // The metadata and the spec get a line each, as in real files.
+    let lines = |policy: String| policy.replacen(", spec:", ",\n spec:", 1);
+    (0..count).map(|number| format!("{}\n# {}", lines(policy(number)), "x".repeat(20_000))).collect()
+}
+
+#[test]
+fn policies_beyond_a_size_limit_are_denials_that_no_annotation_hides() {
+    let gateway = |class: &str, listener: &str| {
+        yaml("ApiGateway shop/a", SUPPRESS, &format!("spec: {{gatewayClassName: {class}, listeners: [{listener}]}}"))
+    };
+    let ingress = gateway("isthmus", "{name: a, port: 80, protocol: HTTP}");
+    let for_all = "{name: a, port: 15008, protocol: HBONE, allowedRoutes: {namespaces: {from: All}}}";
+    let waypoint = gateway("istio-waypoint", for_all);
+    let labels = "labels: {istio.io/use-waypoint: a, istio.io/use-waypoint-namespace: shop}";
+    let service = "spec: {selector: {app: a}, ports: [{name: http, port: 80}]}";
+    let service = yaml("Service cart/a", labels, service);
+    // The policies of each namespace fit, but those of the waypoint do not fit beside the ones of `cart`.
+    let of_cart = large_policies(4, SUPPRESS, "").iter().map(|policy| policy.replace("shop", "cart")).collect();
+    let at_gateway = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: a}]";
+    let attached = large_policies(4, SUPPRESS, at_gateway);
+    for (objects, expected) in [
+        (large_policies(8, SUPPRESS, ""), "the policies of its namespace exceed"),
+        ([attached.clone(), vec![ingress]].concat(), "the policies for Gateways exceed"),
+        ([attached, of_cart, vec![waypoint, service]].concat(), "with the policies of waypoints"),
+    ] {
+        let listed = denials_for_pod_in("shop", &objects);
+        assert!(listed.len() == 1 && listed[0].reason.contains(expected), "{expected}: {listed:?}");
+        assert!(analyzed(&[&objects.join("\n---\n")]).messages.contains(&listed[0]), "{expected}");
+    }
+}
+
+#[test]
+fn an_invalid_policy_is_listed_once_even_beyond_a_limit() {
+    let invalid = yaml("AuthorizationPolicy shop/a", SUPPRESS, "spec: {action: REFUSE}");
+    assert_eq!(denials_for_pod_in("shop", &[invalid]).len(), 1);
+    let objects = [large_policies(7, "", ""), large_policies(8, "lables: {}", "").split_off(7)].concat();
+    let listed = denials_for_pod_in("shop", &objects);
+    assert!(listed.len() == 1 && listed[0].field.starts_with("metadata"), "{listed:?}");
 }
 
 #[test]
