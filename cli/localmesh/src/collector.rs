@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
@@ -88,8 +88,12 @@ pub(crate) async fn readiness(process: &ProcessStatus) -> Option<bool> {
     if process.role == Role::App || !is_running(process) {
         return None;
     }
-    let response = get(SocketAddr::new(process.address, ports::HEALTH), "/healthz/ready").await;
-    Some(response.is_some_and(|response| response.status.is_success()))
+    Some(is_ready(process.address).await)
+}
+
+async fn is_ready(address: IpAddr) -> bool {
+    let response = get(SocketAddr::new(address, ports::HEALTH), "/healthz/ready").await;
+    response.is_some_and(|response| response.status.is_success())
 }
 
 async fn fetch_request_count(sidecar: &ProcessStatus) -> f64 {
@@ -108,10 +112,13 @@ fn count_sent_requests(metrics: &str) -> f64 {
 
 /// Reads a list from the control of a cluster; empty if control does not respond.
 async fn fetch_rows(cluster: &ClusterPlan, path: &str) -> Vec<Value> {
-    let Some(response) = get(SocketAddr::new(cluster.addresses().control(), ports::ADMIN), path).await else {
-        return Vec::new();
-    };
-    serde_json::from_slice(&response.body).unwrap_or_default()
+    ask_control(cluster, path).await.unwrap_or_default()
+}
+
+/// Returns `None` if control does not respond with a list.
+async fn ask_control(cluster: &ClusterPlan, path: &str) -> Option<Vec<Value>> {
+    let response = get(SocketAddr::new(cluster.addresses().control(), ports::ADMIN), path).await?;
+    serde_json::from_slice(&response.body).ok()
 }
 
 /// An endpoint as a control plane lists it.
@@ -137,11 +144,18 @@ pub async fn services(cluster: &ClusterPlan) -> Vec<ServiceName> {
 }
 
 async fn config_errors(cluster: &ClusterPlan) -> Vec<String> {
-    config_findings(cluster).await.iter().map(format_config_error).collect()
+    findings_in(&fetch_rows(cluster, "/api/config").await).iter().map(format_config_error).collect()
 }
 
-pub(crate) async fn config_findings(cluster: &ClusterPlan) -> Vec<Value> {
-    let files = fetch_rows(cluster, "/api/config").await;
+/// Returns what a cluster has found in its configuration. `None`: control has not compiled it yet, or does not respond.
+pub(crate) async fn config_findings(cluster: &ClusterPlan) -> Option<Vec<Value>> {
+    if !is_ready(cluster.addresses().control()).await {
+        return None;
+    }
+    Some(findings_in(&ask_control(cluster, "/api/config").await?))
+}
+
+fn findings_in(files: &[Value]) -> Vec<Value> {
     let errors = files.iter().filter_map(|file| file.get("errors")?.as_array()).flatten();
     errors.cloned().collect()
 }

@@ -1,19 +1,22 @@
 //! Checks that the clusters have accepted the files of `config`. A test must not pass without the policies that it was
 //! meant to have.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
-use super::MeshFile;
+use super::{MeshFile, deployment::POLL_INTERVAL};
 use crate::{
     collector::{config_findings, format_config_error},
-    plan::Plan,
+    plan::{ClusterPlan, Plan},
 };
 
 /// The kinds of findings by which a cluster says that it lacks the program that an object is for.
 const MISSING_PROGRAM: [&str; 2] = ["noEndpoints", "noService"];
+/// The time that control gets to compile the files. It takes that long only on an overloaded machine.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What one cluster says about its configuration.
 struct Report<'a> {
@@ -33,10 +36,27 @@ pub(super) async fn check(file: &MeshFile, plan: &Plan) -> Result<()> {
         reports.push(Report {
             cluster: cluster.name.as_str(),
             has_servers: copies.any(|copy| copy.cluster == cluster.name && !copy.ports.is_empty()),
-            findings: config_findings(cluster).await,
+            findings: wait_for_findings(cluster).await?,
         });
     }
     judge(&reports)
+}
+
+/// A single cluster without programs has nothing else to wait for, so its control may still be starting.
+async fn wait_for_findings(cluster: &ClusterPlan) -> Result<Vec<Value>> {
+    let until = Instant::now() + COMPILE_TIMEOUT;
+    loop {
+        if let Some(findings) = config_findings(cluster).await {
+            return Ok(findings);
+        }
+        ensure!(
+            Instant::now() < until,
+            "control of {} has not read its configuration after {} s; see its log",
+            cluster.name,
+            COMPILE_TIMEOUT.as_secs()
+        );
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 fn judge(reports: &[Report<'_>]) -> Result<()> {
@@ -69,6 +89,14 @@ mod tests {
     fn report(kinds: &[&str]) -> Report<'static> {
         let findings = kinds.iter().map(|kind| json!({"file": "policy.yaml", "line": 4, "kind": kind})).collect();
         Report { cluster: "east", has_servers: true, findings }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_control_that_does_not_respond_has_accepted_nothing() {
+        // No test starts a mesh at these addresses.
+        let plan = crate::plan::bookinfo::without_workloads(1, 251).unwrap();
+        let error = wait_for_findings(&plan.clusters[0]).await.unwrap_err().to_string();
+        assert!(error.contains("has not read its configuration"), "{error}");
     }
 
     #[test]
