@@ -30,6 +30,9 @@ use super::{
 };
 use crate::objects::Objects;
 
+/// The namespace of an object that names none.
+const DEFAULT_NAMESPACE: &str = "default";
+
 /// The text of each rejected file, with its policies.
 #[derive(Default)]
 pub(super) struct RejectedPolicies(BTreeMap<String, (Arc<str>, Objects)>);
@@ -81,9 +84,16 @@ impl RejectedPolicies {
                 |policy: &&Arc<Object>| !in_force.contains(&identity(policy)) && !is_damaged_version(policy, &damaged);
             let new = current.iter().filter(is_new).filter(|policy| !has_config || !is_mesh_config(policy));
             let known = LazyCell::new(|| known_namespaces(active, text, &root));
+            let in_place_of_default = LazyCell::new(|| in_place_of_default(file, text));
             let new = new.flat_map(|policy| {
                 if policy.guards_unknown_namespace() {
                     in_possible_namespaces(policy, file, &known, &root)
+                } else if policy.is_stand_in()
+                    && policy.metadata.namespace == DEFAULT_NAMESPACE
+                    && let Some(namespace) = *in_place_of_default
+                {
+                    // The promises of a FailoverPolicy get `default` if their metadata cannot be read.
+                    vec![with_known_namespace(Arc::clone(policy), namespace)]
                 } else {
                     vec![Arc::clone(policy)]
                 }
@@ -130,6 +140,13 @@ fn in_possible_namespaces(policy: &Arc<Object>, file: &str, known: &BTreeSet<Str
         namespaces.insert(root.to_owned());
     }
     namespaces.iter().map(|namespace| with_known_namespace(Arc::clone(policy), namespace)).collect()
+}
+
+/// Returns the namespace of the file's folder, unless a document of the text is certain to be in `default`.
+fn in_place_of_default<'a>(file: &'a str, text: &str) -> Option<&'a str> {
+    let (_, of_folder) = folder_of_namespace(file)?;
+    let is_default_certain = namespaces_of_text(text, Some(of_folder)).contains(&Some(DEFAULT_NAMESPACE.to_owned()));
+    (!is_default_certain).then_some(of_folder)
 }
 
 fn with_known_namespace(mut policy: Arc<Object>, namespace: &str) -> Arc<Object> {
@@ -272,6 +289,22 @@ mod tests {
         }
         assert_eq!(denied(FILE, "\n  name: q\nspec: ["), "default");
         assert_eq!(denied(FILE, "\n  name: q\n  namespace: \"blo\nspec: {}\n"), "blo");
+    }
+
+    #[test]
+    fn the_promises_of_a_policy_with_broken_metadata_hold_in_the_namespace_of_its_folder() {
+        let restricted = |file: &str, metadata: &str| {
+            let head = "apiVersion: isthmus.dev/v1alpha1\nkind: FailoverPolicy";
+            let text =
+                format!("{head}\nmetadata:\n  {metadata}\nspec:\n  constraints: {{never: [east]}}\n  tiers: [\n");
+            let mut files = ValidatedFiles::default();
+            files.set(file, text.as_str().into(), crate::objects::parse(file, &text).map(Arc::new));
+            let active = RejectedPolicies::default().active(&files, recover_policies);
+            Vec::from_iter(active[file].iter().map(|policy| policy.metadata.namespace.clone()))
+        };
+        assert_eq!(restricted("blogs.namespace/p.yaml", "name: \"db"), ["blogs"]);
+        assert_eq!(restricted("blogs.namespace/p.yaml", "name: db"), ["default"]);
+        assert_eq!(restricted(FILE, "name: \"db"), ["default"]);
     }
 
     #[test]
