@@ -14,7 +14,7 @@ use super::{
 use crate::{
     compile::{
         Compiled, PodDetails, RootNamespaces, Workload, authorization::is_dry_run,
-        ingress::gateway_api::status::GATEWAY_LABEL,
+        ingress::gateway_api::status::GATEWAY_LABEL, security::SHARED_LIMIT_FIELD,
     },
     resource::{
         Body, Object, PodTemplate,
@@ -64,8 +64,11 @@ pub fn denials(files: &[InputFile], pods: &[RunningPod]) -> Result<Denials, Inva
     let roots = RootNamespaces::new(&contents.mesh_config().cloned().unwrap_or_default());
     let reaches_pods = |object: &Object| pods.iter().any(|pod| may_reach(object, pod, &roots));
     let (analysis, causes) = contents.analyze()?;
+    // The objects are compiled as files, whose Gateways share one ingress. Gateways with pods of their own share no limit.
+    let has_gateway_pods = pods.iter().any(|pod| pod.labels.contains_key(GATEWAY_LABEL));
     let denies = |message: &Message| match contents.recovered.get(&(message.file.clone(), message.line)) {
         Some(guards) => guards.iter().any(reaches_pods),
+        None if has_gateway_pods && message.field == SHARED_LIMIT_FIELD => false,
         None if causes.get(message) == Some(&Cause::Denial) => {
             let document = contents.document_at(&message.file, message.line);
             document.and_then(|document| document.object.as_ref()).is_none_or(reaches_pods)

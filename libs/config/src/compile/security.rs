@@ -26,6 +26,7 @@ use isthmus_mesh::{
     telemetry::MeshConfig,
 };
 
+pub(crate) use self::mesh_resource::SHARED_LIMIT_FIELD;
 pub(super) use self::targets::Lookup;
 use self::{
     coverage::Coverage,

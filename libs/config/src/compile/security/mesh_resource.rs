@@ -18,6 +18,8 @@ use crate::compile::finding::{Finding, Kind};
 /// Bytes of the policies that all other namespaces have for the shared ingress. Their older forms get what these leave of
 /// [`MAX_BYTES_OF_BOTH_FORMS`].
 const MAX_SHARED_BYTES: usize = 3 << 20;
+/// The field at which a denial for that limit is reported, and no other denial.
+pub(crate) const SHARED_LIMIT_FIELD: &str = "spec.targetRefs";
 
 /// What one scope adds to the resource of the mesh.
 pub(super) struct Part<'a> {
@@ -53,7 +55,7 @@ pub(super) fn join(settings: &Settings, parts: &[Part<'_>], gateways: &OwnGatewa
                 MAX_SHARED_BYTES >> 20,
                 located.namespace()
             );
-            findings.push(located.finding(Kind::DeniesAll, "spec", reason));
+            findings.push(located.finding(Kind::DeniesAll, SHARED_LIMIT_FIELD, reason));
         }
     }
     add_older_forms(&admitted, &mut mesh, &mut findings);

@@ -86,6 +86,18 @@ fn policies_beyond_a_size_limit_are_denials_that_no_annotation_hides() {
 }
 
 #[test]
+fn gateways_with_pods_of_their_own_do_not_meet_the_limit_of_the_shared_ingress() {
+    let spec = "spec: {gatewayClassName: isthmus, listeners: [{name: a, port: 80, protocol: HTTP}]}";
+    let at_gateway = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: a}]";
+    let objects = [large_policies(4, "", at_gateway), vec![yaml("ApiGateway shop/a", "", spec)]].concat();
+    let file = InputFile { name: "a".into(), text: Ok(objects.join("\n---\n")), is_found: false };
+    let mut pod = RunningPod::default();
+    pod.namespace = "shop".into();
+    pod.labels.insert("gateway.networking.k8s.io/gateway-name".into(), "a".into());
+    assert_eq!(denials(&[file], &[pod]).unwrap().messages, []);
+}
+
+#[test]
 fn an_invalid_policy_is_listed_once_even_beyond_a_limit() {
     let invalid = yaml("AuthorizationPolicy shop/a", SUPPRESS, "spec: {action: REFUSE}");
     assert_eq!(denials_for_pod_in("shop", &[invalid]).len(), 1);
