@@ -83,8 +83,9 @@ pub(super) fn missing_addresses(workloads: &Workloads, services: &Services, inde
         let (file, position) =
             defined.map_or((format!("ServiceImport/{name}"), None), |draft| draft.defined_at.clone());
         let reason = format!(
-            "{name} {NO_ADDRESS} for the workloads of the demo: other services have all {count}. Remove services; the \
-             address of one that is gone is free after an hour. Clients with an HTTP proxy setting reach it meanwhile"
+            "{name} {NO_ADDRESS} for the workloads of the demo: other services have all {count}, or the rest is kept for \
+             smaller namespaces. Remove services; the address of one that is gone is free after an hour. Clients with an \
+             HTTP proxy setting reach it meanwhile"
         );
         let (kind, field) = MISSING_ADDRESS;
         Finding { file, position, line: 0, field: field.into(), kind, reason, is_advice: false }

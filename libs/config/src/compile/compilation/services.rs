@@ -93,8 +93,9 @@ impl Compilation {
             return vec![];
         }
         let exists = |name: &&ServiceName| self.services.contains_key(*name) || drafts.contains_key(*name);
-        // Free indexes go to the first names, so the later ones need no look.
-        let first = self.services.keys().take(service_address::INDEXES.count());
+        // New services are among the drafts. Others get an index only when one becomes free, which is rare.
+        let count = if is_reuse_due { self.services.len() } else { service_address::INDEXES.count() };
+        let first = self.services.keys().take(count);
         let names = first.chain(drafts.keys()).chain(previous.assigned.keys().filter(exists)).collect();
         let indexes = previous.assign(&names, now_ms);
         let changed = changed_keys(&self.compiled.address_indexes.assigned, &indexes.assigned, u16::eq);

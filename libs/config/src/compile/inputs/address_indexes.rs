@@ -1,8 +1,11 @@
 //! Assigns the address indexes of services ([`service_address`]). There are few, so the index of a service that is gone
 //! is given to another one, but not before clients have forgotten the address.
+//!
+//! For the same reason, no index can be taken from a namespace that has too many. So the last indexes are kept for the
+//! namespaces that have few.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 
@@ -11,6 +14,10 @@ use isthmus_mesh::{name::ServiceName, service_address};
 /// How long a service is gone before another one may get its index. Clients with old DNS answers would reach the other
 /// service. A day would be too long for whoever tries out many names.
 pub const REUSE_AFTER: Duration = Duration::from_secs(3600);
+/// The free indexes that a large namespace leaves to the others.
+const RESERVE: usize = 32;
+/// A namespace is large from this many indexes on, including those of its services that are gone.
+const LARGE_FROM: usize = 64;
 
 /// The address indexes of all services, and of those that are gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +30,8 @@ pub struct AddressIndexes {
 
 impl AddressIndexes {
     /// Returns the indexes for `services`. They keep theirs. New ones get the lowest index that was never assigned, in
-    /// the order of their names, and then that of the service that is gone the longest.
+    /// the order of their names, and then that of the service that is gone the longest. A large namespace leaves the last
+    /// indexes to the others.
     #[must_use]
     pub fn assign(&self, services: &BTreeSet<&ServiceName>, now_ms: u64) -> Self {
         let valid = self.assigned.iter().filter(|(_, index)| service_address::INDEXES.contains(index));
@@ -32,19 +40,32 @@ impl AddressIndexes {
         let gone = assigned.keys().filter(|name| !services.contains(name));
         let mut gone_since_ms: BTreeMap<_, _> = gone.map(|name| (name.clone(), gone_since(name))).collect();
         let taken: BTreeSet<u16> = assigned.values().copied().collect();
-        let mut unused = service_address::INDEXES.filter(|index| !taken.contains(index));
+        let mut free: VecDeque<_> = service_address::INDEXES.filter(|index| !taken.contains(index)).collect();
         let mut reusable: Vec<_> =
             gone_since_ms.iter().filter(|(_, since)| now_ms >= reusable_at_ms(**since)).collect();
         reusable.sort_by_key(|(name, since)| (**since, *name));
         let mut reusable = reusable.into_iter().map(|(name, _)| name.clone()).collect::<Vec<_>>().into_iter();
         let without_index: Vec<_> = services.iter().filter(|name| !assigned.contains_key(**name)).collect();
+        let mut held: BTreeMap<&str, usize> = services.iter().map(|name| (holder(name), 0)).collect();
+        let has_several_holders = held.len() > 1;
+        for name in self.assigned.keys() {
+            *held.entry(holder(name)).or_default() += 1;
+        }
         for name in without_index {
-            let reused = |name: ServiceName| {
-                gone_since_ms.remove(&name);
-                assigned.remove(&name)
-            };
-            let Some(index) = unused.next().or_else(|| reusable.next().and_then(reused)) else { break };
-            assigned.insert((*name).clone(), index);
+            let count = held.entry(holder(name)).or_default();
+            let reserve = if has_several_holders && *count >= LARGE_FROM { RESERVE } else { 0 };
+            while free.len() <= reserve
+                && let Some(gone) = reusable.next()
+            {
+                gone_since_ms.remove(&gone);
+                free.extend(assigned.remove(&gone));
+            }
+            if free.len() > reserve
+                && let Some(index) = free.pop_front()
+            {
+                assigned.insert((*name).clone(), index);
+                *count += 1;
+            }
         }
         Self { assigned, gone_since_ms }
     }
@@ -54,6 +75,12 @@ impl AddressIndexes {
     pub fn next_reuse_ms(&self) -> Option<u64> {
         self.gone_since_ms.values().min().map(|since| reusable_at_ms(*since))
     }
+}
+
+/// Returns the namespace for which the index of a service counts. The hosts of ServiceEntries count together, because a
+/// namespace can choose any domains for them.
+fn holder(name: &ServiceName) -> &str {
+    if name.is_kubernetes() { name.namespace() } else { "" }
 }
 
 fn reusable_at_ms(gone_since_ms: u64) -> u64 {
@@ -100,6 +127,25 @@ mod tests {
         assert_eq!(one.assigned[&all[2]], 18);
         let back = assign(&one, &all, 99 * HOUR);
         assert_eq!((back.assigned[&all[0]], back.gone_since_ms.len()), (16, 0));
+    }
+
+    #[test]
+    fn a_namespace_with_too_many_services_leaves_indexes_to_the_others() {
+        let of_blogs = |index: usize| ServiceName::new("blogs", &format!("s{index:04}")).unwrap();
+        let external = |index: usize| ServiceName::of_host(&format!("api.site-{index}.test")).unwrap();
+        for many in [Vec::from_iter((0..300).map(of_blogs)), Vec::from_iter((0..300).map(external))] {
+            let of_shop = names(0..40);
+            let crowded = assign(&AddressIndexes::default(), &[&many, &of_shop[..1]].concat(), 0);
+            let launched = assign(&crowded, &[&many, &of_shop[..31]].concat(), 1);
+            assert!(of_shop[..31].iter().all(|name| launched.assigned.contains_key(name)));
+
+            // The indexes of services that are gone refill the reserve, although the large namespace waits for them.
+            let removed = assign(&launched, &[&many, &of_shop[..1]].concat(), 2);
+            let refilled = assign(&removed, &[&many, &of_shop[..1]].concat(), HOUR + 2);
+            assert_eq!(refilled.next_reuse_ms(), None);
+            let later = assign(&refilled, &[&many, &of_shop[31..]].concat(), HOUR + 3);
+            assert!(of_shop[31..].iter().all(|name| later.assigned.contains_key(name)));
+        }
     }
 
     #[test]
