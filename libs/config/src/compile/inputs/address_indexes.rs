@@ -1,8 +1,8 @@
 //! Assigns the address indexes of services ([`service_address`]). There are few, so the index of a service that is gone
 //! is given to another one, but not before clients have forgotten the address.
 //!
-//! For the same reason, no index can be taken from a namespace that has too many. So the last indexes are kept for the
-//! namespaces that have few.
+//! For the same reason, no index can be taken from a namespace that has too many. So a namespace leaves the more
+//! indexes free the more it has, as a queue does in the shared buffer of a switch (dynamic thresholds).
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -14,10 +14,9 @@ use isthmus_mesh::{name::ServiceName, service_address};
 /// How long a service is gone before another one may get its index. Clients with old DNS answers would reach the other
 /// service. A day would be too long for whoever tries out many names.
 pub const REUSE_AFTER: Duration = Duration::from_secs(3600);
-/// The free indexes that a large namespace leaves to the others.
-const RESERVE: usize = 32;
-/// A namespace is large from this many indexes on, including those of its services that are gone.
-const LARGE_FROM: usize = 64;
+/// A namespace leaves one index free for this many of its own, including those of its services that are gone. So each
+/// namespace takes at most two thirds of what the others have left.
+const HELD_PER_FREE: usize = 2;
 
 /// The address indexes of all services, and of those that are gone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,7 +29,7 @@ pub struct AddressIndexes {
 
 impl AddressIndexes {
     /// Returns the indexes for `services`. They keep theirs. New ones get the lowest index that was never assigned, in
-    /// the order of their names, and then that of the service that is gone the longest. A large namespace leaves the last
+    /// the order of their names, and then that of the service that is gone the longest. A namespace leaves some
     /// indexes to the others.
     #[must_use]
     pub fn assign(&self, services: &BTreeSet<&ServiceName>, now_ms: u64) -> Self {
@@ -53,7 +52,7 @@ impl AddressIndexes {
         }
         for name in without_index {
             let count = held.entry(holder(name)).or_default();
-            let reserve = if has_several_holders && *count >= LARGE_FROM { RESERVE } else { 0 };
+            let reserve = if has_several_holders { *count / HELD_PER_FREE } else { 0 };
             while free.len() <= reserve
                 && let Some(gone) = reusable.next()
             {
@@ -133,19 +132,19 @@ mod tests {
     fn a_namespace_with_too_many_services_leaves_indexes_to_the_others() {
         let of_blogs = |index: usize| ServiceName::new("blogs", &format!("s{index:04}")).unwrap();
         let external = |index: usize| ServiceName::of_host(&format!("api.site-{index}.test")).unwrap();
-        for many in [Vec::from_iter((0..300).map(of_blogs)), Vec::from_iter((0..300).map(external))] {
-            let of_shop = names(0..40);
-            let crowded = assign(&AddressIndexes::default(), &[&many, &of_shop[..1]].concat(), 0);
-            let launched = assign(&crowded, &[&many, &of_shop[..31]].concat(), 1);
-            assert!(of_shop[..31].iter().all(|name| launched.assigned.contains_key(name)));
+        let of_shop = names(0..20);
+        let has_all =
+            |indexes: &AddressIndexes, all: &[ServiceName]| all.iter().all(|name| indexes.assigned.contains_key(name));
+        // The indexes of the first crowd are not free yet when the second one comes.
+        let first = [Vec::from_iter((0..300).map(of_blogs)), of_shop[..10].to_vec()].concat();
+        let second = [Vec::from_iter((0..300).map(external)), of_shop[..10].to_vec()].concat();
+        let crowded = assign(&assign(&AddressIndexes::default(), &first, 0), &second, 1);
+        let launched = assign(&crowded, &[&second, &of_shop[10..]].concat(), 2);
+        assert!(has_all(&launched, &of_shop));
 
-            // The indexes of services that are gone refill the reserve, although the large namespace waits for them.
-            let removed = assign(&launched, &[&many, &of_shop[..1]].concat(), 2);
-            let refilled = assign(&removed, &[&many, &of_shop[..1]].concat(), HOUR + 2);
-            assert_eq!(refilled.next_reuse_ms(), None);
-            let later = assign(&refilled, &[&many, &of_shop[31..]].concat(), HOUR + 3);
-            assert!(of_shop[31..].iter().all(|name| later.assigned.contains_key(name)));
-        }
+        // Indexes that nobody may take are free all the same, so that no compilation is due for them again.
+        let removed = assign(&launched, &second, 3);
+        assert_eq!(assign(&removed, &second, HOUR + 3).next_reuse_ms(), None);
     }
 
     #[test]
