@@ -24,6 +24,7 @@ use super::{
     attachments::Attachments,
     finding::Kind,
     inputs::{dependencies::Dependency, hosts::is_read_by_name, located::Located, named::ObjectId},
+    shared_listener::Overruled,
     shared_sources::{SharedOutput, SharedSources},
 };
 use crate::resource::{Body, istio::gateway::GatewaySpec};
@@ -54,10 +55,11 @@ pub(super) fn compile_gateway(
     sources: &SharedSources<'_>,
     located: &Located,
     attachments: &Attachments,
+    overruled: &[Overruled],
     output: &mut SharedOutput,
 ) {
     let Body::Gateway(spec) = &located.object.body else {
-        return gateway_api::compile(sources, located, attachments, output);
+        return gateway_api::compile(sources, located, attachments, overruled, output);
     };
     let metadata = &located.object.metadata;
     let ports: Vec<_> = spec.servers.iter().map(|server| server.port.number).collect();

@@ -124,6 +124,15 @@ impl SharedObjects {
             self.mesh_config = Some(sources.mesh_config().clone());
             due.extend(self.runs.keys().cloned());
         }
+        let count = self.run(due, sources, resources);
+        let overruled =
+            self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
+        // An overruled listener still makes its claim, so this second round changes no conflict.
+        count + self.run(overruled.into_iter().map(Unit::Gateway).collect(), sources, resources)
+    }
+
+    /// Runs some units, and those that they outdate. Returns their number.
+    fn run(&mut self, mut due: BTreeSet<Unit>, sources: &SharedSources<'_>, resources: &mut Resources) -> usize {
         let mut count = 0;
         while let Some(unit) = due.pop_first() {
             let output = self.compile(&unit, sources);
@@ -134,7 +143,6 @@ impl SharedObjects {
             }
             count += 1;
         }
-        self.conflicts.update(sources.objects.named(), outdated.named, sources.own_gateways(), has_new_config);
         count
     }
 
@@ -180,7 +188,10 @@ impl SharedObjects {
                 compile(sources, &mut output);
             }
             Unit::Route(id) => ingress::compile_route(sources, named.get(id)?, &self.server_hosts, &mut output),
-            Unit::Gateway(id) => ingress::compile_gateway(sources, named.get(id)?, &self.attachments, &mut output),
+            Unit::Gateway(id) => {
+                let overruled = self.conflicts.overruled(id);
+                ingress::compile_gateway(sources, named.get(id)?, &self.attachments, overruled, &mut output);
+            }
             Unit::Ingress(Some(id)) if named.get(id).is_none() => return None,
             Unit::Ingress(id) => kubernetes_ingress::compile(sources, &self.ingresses, id.as_ref(), &mut output),
         }

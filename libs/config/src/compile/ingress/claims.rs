@@ -1,4 +1,4 @@
-//! Reports servers that claim the same port or host on the same proxies. The proxies serve the oldest Gateway.
+//! Finds the servers that claim the same port or host on the same proxies. The oldest claim is served.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use super::{gateway_change::spec_of, proxies, server_hosts::split_host};
 use crate::{
     compile::{
         finding::{Finding, Kind},
-        inputs::located::Located,
-        shared_listener::SharedListener,
+        inputs::{located::Located, named::ObjectId},
+        shared_listener::{Overruled, SharedListener},
     },
     resource::istio::gateway::{GatewaySpec, Protocol, Server, TlsMode},
 };
@@ -21,7 +21,7 @@ struct Claim<'a> {
     /// Its position in the Gateway.
     index: usize,
     /// The ListenerSet in which it is written.
-    set: Option<&'a str>,
+    set: Option<&'a Located>,
     selector: &'a BTreeMap<String, String>,
     bind: &'a str,
     port: u16,
@@ -42,8 +42,16 @@ struct Party<'a> {
 /// The first claims on an address, a port and a host, one for each set of proxies. An empty host stands for the port.
 type FirstClaims<'a> = BTreeMap<(&'a str, u16, &'a str), Vec<Party<'a>>>;
 
-/// Returns the findings for some Gateways. One of the Gateway API comes with its listeners at the cluster's ingress.
-pub(super) fn report(mut gateways: Vec<(&Located, &[SharedListener])>, own: &OwnGateways) -> Vec<Finding> {
+/// What follows from the conflicts between Gateways.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outcome {
+    pub(super) findings: Vec<Finding>,
+    /// By Gateway. Each of these listeners gets its finding when its Gateway is compiled.
+    pub(super) overruled: BTreeMap<ObjectId, Vec<Overruled>>,
+}
+
+/// Decides between some Gateways. One of the Gateway API comes with its listeners at the cluster's ingress.
+pub(super) fn decide(mut gateways: Vec<(&Located, &[SharedListener])>, own: &OwnGateways) -> Outcome {
     // The proxies have this order too: of two Gateways with one name, that of the Gateway API comes first.
     gateways.sort_by_key(|&(located, _)| {
         let metadata = &located.object.metadata;
@@ -55,16 +63,22 @@ pub(super) fn report(mut gateways: Vec<(&Located, &[SharedListener])>, own: &Own
         claims.extend(spec_of(located).into_iter().flat_map(|spec| Claim::of_servers(located, spec)));
         claims.extend(listeners.iter().map(|listener| Claim::of_listener(located, listener, &ingress_labels)));
     }
+    // The sort is stable, so it moves only the listeners of ListenerSets.
+    claims.sort_by_key(Claim::created_ms);
     let mut firsts = FirstClaims::new();
-    let mut findings = vec![];
+    let mut outcome = Outcome::default();
     for claim in &claims {
         for (later, first) in conflicts_of(claim, own, &mut firsts) {
-            findings.push(later.finding(first));
+            if claim.set.is_some() {
+                outcome.overruled.entry(ObjectId::of(claim.located)).or_default().push(later.overruled_by(first));
+            } else {
+                outcome.findings.push(later.finding(first));
+            }
             // Either may be the one that loses.
-            findings.extend(claim.located.has_unknown_order(first.claim.located).then(|| first.finding(later)));
+            outcome.findings.extend(claim.has_unknown_order(first.claim).then(|| first.finding(later)));
         }
     }
-    findings
+    outcome
 }
 
 /// Returns each part of a claim that an earlier claim has too, together with that part of the earlier claim.
@@ -115,7 +129,7 @@ impl<'a> Claim<'a> {
             located,
             api: Api::GatewayApi,
             index: listener.index,
-            set: listener.set.as_deref(),
+            set: listener.set.as_ref(),
             selector,
             bind: "",
             port: listener.port,
@@ -123,6 +137,21 @@ impl<'a> Claim<'a> {
             hosts: vec![listener.host.clone()],
             takes_names_of_routes: false,
         }
+    }
+
+    /// Returns the object in which it is written.
+    fn owner(&self) -> &'a Located {
+        self.set.unwrap_or(self.located)
+    }
+
+    /// A ListenerSet that was there before its Gateway has claimed nothing until that came.
+    fn created_ms(&self) -> u64 {
+        let [of_gateway, of_owner] = [self.located, self.owner()].map(|located| located.object.metadata.created_ms);
+        of_gateway.max(of_owner).unwrap_or_default()
+    }
+
+    fn has_unknown_order(&self, other: &Self) -> bool {
+        self.owner().has_unknown_order(other.owner())
     }
 }
 
@@ -150,18 +179,32 @@ impl<'a> Party<'a> {
 
     /// Returns the finding for this claim if `first` is served.
     fn finding(self, first: Self) -> Finding {
-        let Claim { located, api, index, port, .. } = *self.claim;
+        let Claim { api, index, set, .. } = *self.claim;
+        let field = match (api, self.host) {
+            // The index counts the listeners of the whole Gateway.
+            _ if set.is_some() => "spec.listeners".to_owned(),
+            (Api::Istio, None) => format!("spec.servers[{index}].port"),
+            (Api::Istio, Some(position)) => format!("spec.servers[{index}].hosts[{position}]"),
+            (Api::GatewayApi, None) => format!("spec.listeners[{index}].port"),
+            (Api::GatewayApi, Some(_)) => format!("spec.listeners[{index}].hostname"),
+        };
+        self.claim.owner().finding(Kind::TakesPrecedence, field, self.explain(first))
+    }
+
+    fn overruled_by(self, first: Self) -> Overruled {
+        let reason = if self.host.is_some() { "HostnameConflict" } else { "ProtocolConflict" };
+        Overruled { index: self.claim.index, reason, message: self.explain(first) }
+    }
+
+    /// Says what this claim loses if `first` is served, and how to avoid that.
+    fn explain(self, first: Self) -> String {
+        let Claim { api, port, .. } = *self.claim;
         let owner = match first.claim.set {
-            Some(set) => format!("{set} of {}", first.claim.located.describe()),
+            Some(set) => format!("{} of {}", set.describe(), first.claim.located.describe()),
             None => first.claim.located.describe(),
         };
         let host = self.host_name();
         let noun = if api == Api::Istio { "server" } else { "listener" };
-        let field = match self.host {
-            None => "port".to_owned(),
-            Some(position) if api == Api::Istio => format!("hosts[{position}]"),
-            Some(_) => "hostname".to_owned(),
-        };
         let fault = if self.host.is_none() {
             format!("{owner} serves {} on port {port}, so this {noun} is left out", first.claim.protocol)
         } else if self.is_merged_with(first) {
@@ -169,8 +212,11 @@ impl<'a> Party<'a> {
         } else {
             format!("{owner} has {host} on port {port} too, and this {noun} does not get the host")
         };
-        let condition =
-            if located.has_unknown_order(first.claim.located) { " if this Gateway is the newer one" } else { "" };
+        let condition = if self.claim.has_unknown_order(first.claim) {
+            format!(" if this {} is the newer one", self.claim.owner().object.kind())
+        } else {
+            String::new()
+        };
         let remedy = match (host, api) {
             ("", _) => "choose another port",
             ("*", Api::GatewayApi) => "give this listener a hostname",
@@ -181,11 +227,7 @@ impl<'a> Party<'a> {
         let is_only_on_hosts = |claim: &Claim<'_>| claim.api == Api::GatewayApi && !claim.located.is_from_api_server();
         let is_on_hosts = is_only_on_hosts(self.claim) || is_only_on_hosts(first.claim);
         let context = if is_on_hosts { "without Kubernetes one ingress gateway serves all Gateways: " } else { "" };
-        let reason = format!("{context}{fault}{condition}; {remedy}");
-        match self.claim.set {
-            Some(set) => located.finding(Kind::TakesPrecedence, "spec.allowedListeners", format!("{set}: {reason}")),
-            None => located.finding(Kind::TakesPrecedence, format!("spec.{noun}s[{index}].{field}"), reason),
-        }
+        format!("{context}{fault}{condition}; {remedy}")
     }
 }
 

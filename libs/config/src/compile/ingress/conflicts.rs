@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use isthmus_mesh::model::ingress::{OwnGateways, TARGET_PORTS};
 
 use super::{
-    claims::{self, protocol_of},
+    claims::{self, Outcome, protocol_of},
     gateway_change::{GatewayChange, ServerChange},
     server_hosts::split_host,
 };
@@ -13,7 +13,7 @@ use crate::{
     compile::{
         finding::Finding,
         inputs::named::{NamedChanges, NamedObjects, ObjectId},
-        shared_listener::SharedListener,
+        shared_listener::{Overruled, SharedListener},
     },
     resource::istio::gateway::Server,
 };
@@ -33,7 +33,7 @@ pub(crate) struct Conflicts {
     listeners: BTreeMap<ObjectId, Vec<SharedListener>>,
     /// True if a Gateway with such listeners has changed since the findings were made.
     is_outdated: bool,
-    findings: Vec<Finding>,
+    outcome: Outcome,
 }
 
 impl Conflicts {
@@ -55,14 +55,14 @@ impl Conflicts {
     }
 
     /// Brings the findings up to date, once all listeners are set. `has_new_names` is true if `own` may differ from that
-    /// of the last call.
+    /// of the last call. Returns the Gateways that have other [overruled](Self::overruled) listeners than before.
     pub(crate) fn update(
         &mut self,
         objects: &NamedObjects,
         changes: &NamedChanges,
         own: &OwnGateways,
         has_new_names: bool,
-    ) {
+    ) -> BTreeSet<ObjectId> {
         let mut is_outdated = std::mem::take(&mut self.is_outdated) || changes.has_moves || has_new_names;
         // A Gateway with the same listeners may have another file or another age.
         is_outdated |= changes.changed.keys().any(|id| self.listeners.contains_key(id));
@@ -70,15 +70,24 @@ impl Conflicts {
             change.servers().for_each(|server| self.index(change.id, &server));
             is_outdated = true;
         }
-        if is_outdated {
-            let listeners_of = |id| self.listeners.get(id).map(Vec::as_slice).unwrap_or_default();
-            let suspects = self.suspects().into_iter().filter_map(|id| Some((objects.get(id)?, listeners_of(id))));
-            self.findings = claims::report(suspects.collect(), own);
+        if !is_outdated {
+            return BTreeSet::new();
         }
+        let listeners_of = |id| self.listeners.get(id).map(Vec::as_slice).unwrap_or_default();
+        let suspects = self.suspects().into_iter().filter_map(|id| Some((objects.get(id)?, listeners_of(id))));
+        let outcome = claims::decide(suspects.collect(), own);
+        let old = std::mem::replace(&mut self.outcome, outcome).overruled;
+        let new = &self.outcome.overruled;
+        old.keys().chain(new.keys()).filter(|id| old.get(*id) != new.get(*id)).cloned().collect()
     }
 
     pub(crate) fn findings(&self) -> &[Finding] {
-        &self.findings
+        &self.outcome.findings
+    }
+
+    /// Returns the listeners of a Gateway's ListenerSets that give way to other Gateways.
+    pub(crate) fn overruled(&self, gateway: &ObjectId) -> &[Overruled] {
+        self.outcome.overruled.get(gateway).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Returns the Gateways that share a host, or that have a port which not all of its servers can share.

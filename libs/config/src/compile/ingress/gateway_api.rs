@@ -29,6 +29,7 @@ use crate::{
             route,
         },
         inputs::located::Located,
+        shared_listener::Overruled,
         shared_sources::{SharedOutput, SharedSources},
     },
     resource::{gateway_api::Spec, istio::waypoint::is_class as is_waypoint_class},
@@ -47,6 +48,7 @@ pub(super) fn compile(
     sources: &SharedSources<'_>,
     located: &Located,
     attachments: &Attachments,
+    overruled: &[Overruled],
     output: &mut SharedOutput,
 ) {
     let catalog = Catalog::new(&sources.reader);
@@ -61,10 +63,11 @@ pub(super) fn compile(
             waypoint::report(located, spec, &catalog, &mut report);
         }
         Some(Spec::Gateway(spec)) => {
-            if let Some(gateway) = Gateway::new(located, spec, sources, &catalog, &mut report) {
+            if let Some(mut gateway) = Gateway::new(located, spec, sources, &catalog, &mut report) {
+                output.shared_listeners = gateway.shared_listeners();
+                gateway.give_way(overruled);
                 output.resources =
                     server::resources(&gateway, attachments, sources.objects.named(), &mut report.findings);
-                output.shared_listeners = gateway.shared_listeners();
                 gateway.report(attachments, &mut report);
             }
         }

@@ -79,6 +79,44 @@ fn a_later_set_takes_nothing_from_the_gateway_or_from_an_earlier_set() {
     assert!(!alone.gateway_statuses.contains_key(SET));
 }
 
+/// Gives an object the first day of a year as its `creationTimestamp`.
+fn created_in(year: u32, object: &str) -> String {
+    assert!(object.contains("metadata: {"));
+    object.replacen("metadata: {", &format!("metadata: {{creationTimestamp: '{year}-01-01T00:00:00Z', "), 1)
+}
+
+#[test]
+fn at_a_shared_ingress_a_set_has_its_own_age_against_other_gateways() {
+    let other = |listeners: &str| {
+        let spec = format!("gatewayClassName: istio, allowedListeners: {{namespaces: {{from: All}}}}, {listeners}");
+        object("Gateway/wiki/other", &spec)
+    };
+    let listeners = format!("listeners: [{{name: a, {SHOP}}}, {{name: b, port: 81, protocol: TCP}}]");
+    let servers_of_istio = "spec: {selector: {istio: ingressgateway}, servers: [\
+        {port: {number: 80, name: a, protocol: HTTP}, hosts: [shop.example]}, \
+        {port: {number: 81, name: b, protocol: TCP}, hosts: ['*']}]}";
+    let of_istio = document("networking.istio.io/v1", "Gateway/wiki/other", servers_of_istio);
+    let other_set = object("ListenerSet/wiki/b", &format!("parentRef: {{name: other}}, {listeners}"));
+    let own_set = set(SET, &[SHOP, "port: 81, protocol: HTTP", "port: 80, protocol: HTTP, hostname: free.example"]);
+    let parent_of_other_set = created_in(2021, &other("listeners: [{name: c, port: 82, protocol: HTTP}]"));
+    for (rival, parent) in [(other(&listeners), ""), (of_istio, ""), (other_set, parent_of_other_set.as_str())] {
+        let mut east = cluster(&[created_in(2020, &open_gateway())]);
+        east.set_file("parent", parent);
+        east.set_file("set", &created_in(2023, &own_set));
+        let mut last = east.compile_next(Compilation::default());
+        for (year_of_rival, gives_way) in [(Some(2022), true), (None, false), (Some(2022), true), (Some(2024), false)] {
+            east.set_file("rival", &year_of_rival.map(|year| created_in(year, &rival)).unwrap_or_default());
+            last = east.compile_next(last);
+            let expected =
+                if gives_way { ["HostnameConflict", "ProtocolConflict", "Accepted"] } else { ["Accepted"; 3] };
+            assert_eq!(reasons(&last.compiled, SET, "Accepted"), expected, "{year_of_rival:?} {rival}");
+            assert_eq!(servers(&last.compiled).len(), if gives_way { 2 } else { 4 });
+            let conflicts = last.compiled.findings.iter().filter(|finding| finding.reason.contains("wiki/other"));
+            assert_eq!(conflicts.count(), if gives_way { 2 } else { 0 }, "{:?}", last.compiled.findings);
+        }
+    }
+}
+
 #[test]
 fn a_listener_that_gives_way_to_the_gateway_does_not_conflict_within_its_set() {
     let listeners = [SHOP, "port: 80, protocol: TCP", "port: 81, protocol: HTTP", "port: 81, protocol: TCP"];

@@ -26,7 +26,7 @@ use crate::{
             },
         },
         inputs::{located::Located, named::ObjectId},
-        shared_listener::SharedListener,
+        shared_listener::{Overruled, SharedListener},
         shared_sources::SharedSources,
     },
     resource::{
@@ -153,10 +153,11 @@ impl<'a> Gateway<'a> {
         if !is_shared || self.rejection.is_some() {
             return vec![];
         }
-        let served = self.all_listeners().enumerate().filter(|(_, listener)| listener.is_served());
-        let shared = served.map(|(index, Listener { owner, spec, .. })| SharedListener {
+        // A listener keeps its claim while its certificate is missing, or a later set would get its clients.
+        let valid = self.all_listeners().enumerate().filter(|(_, listener)| listener.rejections.is_empty());
+        let shared = valid.map(|(index, Listener { owner, spec, .. })| SharedListener {
             index,
-            set: (*owner != self.located).then(|| owner.describe()),
+            set: (*owner != self.located).then(|| Located::clone(owner)),
             port: spec.port,
             protocol: match spec.protocol.as_str() {
                 "HTTP" => "HTTP",
@@ -166,6 +167,17 @@ impl<'a> Gateway<'a> {
             host: spec.hostname.as_str().into(),
         });
         shared.collect()
+    }
+
+    /// Rejects the listeners of its sets that have lost to other Gateways.
+    pub(super) fn give_way(&mut self, overruled: &[Overruled]) {
+        let of_sets = self.sets.iter_mut().flat_map(|set| &mut set.listeners);
+        let mut listeners: Vec<_> = self.listeners.iter_mut().chain(of_sets).collect();
+        for Overruled { index, reason, message } in overruled {
+            if let Some(listener) = listeners.get_mut(*index) {
+                listener.set_conflict(Problem::invalid(reason, &listener.path, message.clone()));
+            }
+        }
     }
 
     /// Returns why it is not accepted.

@@ -44,42 +44,16 @@ pub(super) fn append<'a>(
     reader: &Reader<'_>,
 ) -> Vec<ListenerSet<'a>> {
     let catalog = &Catalog::new(reader);
-    let mut claims = Claims::default();
-    spec.listeners.iter().for_each(|listener| claims.add(gateway, listener));
-    let mut counts = BTreeMap::<&str, usize>::new();
-    let mut appended = Vec::<ListenerSet<'a>>::new();
-    let mut positions = BTreeMap::<ObjectId, usize>::new();
+    let mut appended = Appended::default();
+    spec.listeners.iter().for_each(|listener| appended.claims.add(gateway, listener));
     for set in sets {
         let located = set.located;
         if !set.is_allowed_by(gateway, spec, catalog) {
-            let rejection = Some(not_allowed(gateway, located));
-            appended.push(ListenerSet { located, listeners: vec![], rejection, doubts: vec![] });
+            appended.push(located, vec![], Some(not_allowed(gateway, located)));
             continue;
         }
         let mut listeners = Listener::all(gateway, spec, located, &set.spec.listeners, catalog);
-        let mut claimed = vec![];
-        for listener in &mut listeners {
-            let count = counts.entry(located.namespace()).or_default();
-            *count += 1;
-            if *count > MAX_LISTENERS_OF_NAMESPACE {
-                let message = format!(
-                    "a namespace can add {MAX_LISTENERS_OF_NAMESPACE} listeners to a Gateway; use wildcard hostnames, or a \
-                     second Gateway"
-                );
-                listener.rejections.push(Problem::invalid("TooManyListeners", &listener.path, message));
-            } else if let Some(conflict) = claims.conflict(listener) {
-                let earlier = positions.get(&ObjectId::of(conflict.owner)).and_then(|at| appended.get_mut(*at));
-                let earlier = earlier.filter(|earlier| earlier.located.has_unknown_order(located));
-                listener.set_conflict(conflict.problem(conflict.owner, &listener.path, earlier.is_some()));
-                if let Some(earlier) = earlier {
-                    earlier.doubts.push(conflict.problem(located, "spec.listeners", true));
-                }
-            } else if listener.usable_port().is_some() {
-                // A listener keeps its claim while its certificate is missing, or a later set would get its clients.
-                claimed.push(listener.spec);
-            }
-        }
-        claimed.into_iter().for_each(|listener| claims.add(located, listener));
+        appended.claim(located, &mut listeners);
         Listener::reject_mutual_conflicts(&mut listeners);
         if partial_policies::is_targeted(located, reader) {
             let message = "an AuthorizationPolicy targets its ListenerSet, which is not supported; target the Gateway";
@@ -87,10 +61,60 @@ pub(super) fn append<'a>(
                 listener.rejections.push(Problem::invalid("UnsupportedValue", &listener.path, message));
             }
         }
-        positions.insert(ObjectId::of(located), appended.len());
-        appended.push(ListenerSet { located, listeners, rejection: None, doubts: vec![] });
+        appended.push(located, listeners, None);
     }
-    appended
+    appended.sets
+}
+
+/// The sets of a Gateway that are checked already, and what they have taken.
+#[derive(Default)]
+struct Appended<'a> {
+    sets: Vec<ListenerSet<'a>>,
+    positions: BTreeMap<ObjectId, usize>,
+    claims: Claims<'a>,
+    /// The number of listeners of each namespace.
+    counts: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> Appended<'a> {
+    fn push(&mut self, located: &'a Located, listeners: Vec<Listener<'a>>, rejection: Option<Problem>) {
+        self.positions.insert(ObjectId::of(located), self.sets.len());
+        self.sets.push(ListenerSet { located, listeners, rejection, doubts: vec![] });
+    }
+
+    /// Gives the listeners of the next set their ports and hostnames, and rejects those that cannot have them.
+    fn claim(&mut self, set: &'a Located, listeners: &mut [Listener<'a>]) {
+        let mut claimed = vec![];
+        for listener in listeners {
+            let count = self.counts.entry(set.namespace()).or_default();
+            *count += 1;
+            if *count > MAX_LISTENERS_OF_NAMESPACE {
+                listener.rejections.push(too_many_listeners(&listener.path));
+            } else if let Some(conflict) = self.claims.conflict(listener) {
+                self.give_way(listener, conflict);
+            } else if listener.usable_port().is_some() {
+                // A listener keeps its claim while its certificate is missing, or a later set would get its clients.
+                claimed.push(listener.spec);
+            }
+        }
+        claimed.into_iter().for_each(|listener| self.claims.add(set, listener));
+    }
+
+    fn give_way(&mut self, listener: &mut Listener<'a>, conflict: Conflict<'a>) {
+        let earlier = self.positions.get(&ObjectId::of(conflict.owner)).and_then(|at| self.sets.get_mut(*at));
+        let in_doubt = earlier.filter(|earlier| earlier.located.has_unknown_order(listener.owner));
+        listener.set_conflict(conflict.problem(conflict.owner, &listener.path, in_doubt.is_some()));
+        if let Some(earlier) = in_doubt {
+            earlier.doubts.push(conflict.problem(listener.owner, "spec.listeners", true));
+        }
+    }
+}
+
+fn too_many_listeners(field: &str) -> Problem {
+    let message = format!(
+        "a namespace can add {MAX_LISTENERS_OF_NAMESPACE} listeners to a Gateway; use wildcard hostnames, or a second Gateway"
+    );
+    Problem::invalid("TooManyListeners", field, message)
 }
 
 fn not_allowed(gateway: &Located, set: &Located) -> Problem {
