@@ -10,6 +10,7 @@ mod departure;
 mod details;
 mod dial;
 mod exclusion;
+mod first_state;
 mod heartbeats;
 mod intervals;
 mod introduction;
@@ -141,6 +142,7 @@ pub struct Member {
     /// Set before `raft`.
     log_check: OnceLock<Arc<LogCheck>>,
     incoming_snapshot: IncomingSnapshot,
+    first_state: first_state::FirstState,
     lag: Mutex<Lag>,
     opened_at: Instant,
     started: tokio::sync::Notify,
@@ -194,6 +196,7 @@ impl Member {
             raft: tokio::sync::OnceCell::new(),
             log_check: OnceLock::new(),
             incoming_snapshot: IncomingSnapshot::default(),
+            first_state: first_state::FirstState::default(),
             lag: Mutex::default(),
             opened_at: Instant::now(),
             started: tokio::sync::Notify::new(),

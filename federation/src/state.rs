@@ -47,6 +47,7 @@ pub use self::{
 pub(crate) use self::{
     shared::{Hash, Verified},
     statements::{ClusterStatements, Update, is_summary_key},
+    verified::{is_extension_signed_with, verify_extensions_ahead},
 };
 
 /// What tests of this crate need. It is no interface for other programs.

@@ -10,7 +10,7 @@ use isthmus_wire::federation::MemberRecord;
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
-use super::{Member, intervals::POLL_INTERVAL, raft_metrics};
+use super::{Member, compaction::prepare_snapshot_for_learner, intervals::POLL_INTERVAL, raft_metrics};
 use crate::{
     raft::{Node, Raft},
     voters::{self, Connectivity, Step, catch_up::CatchUp},
@@ -98,6 +98,7 @@ async fn apply_next_step(
     let changed = match voters::next_step(metrics.membership_config.membership(), metrics.id, desired, connectivity) {
         Some(Step::AddLearner(id, node)) => {
             tracing::info!(cluster = node.cluster, id, "adding a Raft learner");
+            prepare_snapshot_for_learner(member).await;
             raft.add_learner(id, node, false).await
         }
         Some(Step::ChangeVoters(voters)) => {

@@ -89,6 +89,7 @@ async fn repair_with(member: Arc<Member>, peer: String) {
         member.repairs.compared.lock().insert(peer.clone());
         return member.push_to_older(&peer).await;
     }
+    member.first_state.wait(|| member.has_applied_own_join()).await;
     let mut rounds = Rounds {
         member: &member,
         peer: &peer,

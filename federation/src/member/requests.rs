@@ -190,6 +190,7 @@ impl Member {
         if method == network::method::APPEND && self.risks_promotion_by(from) {
             return network::append_with_limit(raft, body, |index| self.lag.lock().limit(Instant::now(), index)).await;
         }
+        let _delivery = (method == network::method::SNAPSHOT_PART).then(|| self.first_state.deliver());
         network::handle_call(raft, &self.incoming_snapshot, method, body).await
     }
 

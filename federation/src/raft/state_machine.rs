@@ -34,6 +34,8 @@ use crate::{
 const FORMAT_VERSION: u32 = 2;
 /// The bytes of commands in the log below which no snapshot is taken for their sake.
 const MIN_LOG_BYTES: usize = 128 << 10;
+/// A new member gets a new snapshot if the log after the last one is larger than that one divided by this number.
+const REPLAY_DIVISOR: usize = 8;
 
 /// What decides when the next snapshot is due, in bytes.
 #[derive(Debug, Default)]
@@ -157,6 +159,12 @@ impl StateMachine {
     pub(crate) fn is_snapshot_due(&self) -> bool {
         let sizes = self.sizes.lock();
         sizes.log > sizes.last_snapshot.max(MIN_LOG_BYTES)
+    }
+
+    /// Returns true if a new member would have to replay much of the log after the last snapshot.
+    pub(crate) fn is_replay_long(&self) -> bool {
+        let sizes = self.sizes.lock();
+        sizes.log > (sizes.last_snapshot / REPLAY_DIVISOR).max(MIN_LOG_BYTES)
     }
 
     /// Writes an encoded snapshot to the disk, and returns it.

@@ -17,10 +17,27 @@ static VERIFIED: Mutex<BTreeSet<Vec<u8>>> = Mutex::new(BTreeSet::new());
 
 /// Returns true if a statement is signed with the federation key `key`.
 pub(super) fn is_signed_with(statement: &SignedStatement, key: &[u8]) -> bool {
+    take(|| signing::statement_fingerprint(statement, key)) || signing::verify_statement(statement, key).is_ok()
+}
+
+/// Returns true if a statement has no extension, or one that is signed with the federation key `key`.
+pub(crate) fn is_extension_signed_with(statement: &SignedStatement, key: &[u8]) -> bool {
+    let is_remembered = !statement.extension.is_empty() && take(|| signing::extension_fingerprint(statement, key));
+    is_remembered || signing::verify_extension(statement, key).is_ok()
+}
+
+/// Returns true if a signature is remembered, and forgets it.
+fn take(fingerprint: impl FnOnce() -> Vec<u8>) -> bool {
     let mut verified = VERIFIED.lock();
-    let is_remembered = !verified.is_empty() && verified.remove(&signing::statement_fingerprint(statement, key));
-    drop(verified);
-    is_remembered || signing::verify_statement(statement, key).is_ok()
+    !verified.is_empty() && verified.remove(&fingerprint())
+}
+
+fn remember(fingerprints: impl Iterator<Item = Vec<u8>>) {
+    let mut verified = VERIFIED.lock();
+    if verified.len() >= CAPACITY {
+        verified.clear();
+    }
+    verified.extend(fingerprints);
 }
 
 /// Verifies statements with their keys in batches, so that their checks find them verified. If a batch has an invalid
@@ -35,11 +52,17 @@ pub fn verify_ahead<'a>(statements: impl Iterator<Item = (&'a SignedStatement, &
         statement.key == "lease" || Verified::find(&statement.encode_to_vec(), key).is_none()
     });
     for batch in unknown.chunks(signing::MAX_BATCH).filter(|batch| batch.len() > 1 && signing::are_all_signed(batch)) {
-        let mut verified = VERIFIED.lock();
-        if verified.len() >= CAPACITY {
-            verified.clear();
+        remember(batch.iter().map(|(statement, key)| signing::statement_fingerprint(statement, key)));
+    }
+}
+
+/// Does the same for the extensions of statements.
+pub(crate) fn verify_extensions_ahead<'a>(statements: impl Iterator<Item = (&'a SignedStatement, &'a [u8])>) {
+    let extended: Vec<_> = statements.filter(|(statement, _)| !statement.extension.is_empty()).collect();
+    for batch in extended.chunks(signing::MAX_BATCH) {
+        if batch.len() > 1 && signing::are_all_extensions_signed(batch) {
+            remember(batch.iter().map(|(statement, key)| signing::extension_fingerprint(statement, key)));
         }
-        verified.extend(batch.iter().map(|(statement, key)| signing::statement_fingerprint(statement, key)));
     }
 }
 
@@ -62,6 +85,21 @@ mod tests {
             assert!(!is_signed_with(&SignedStatement { signature: vec![0; 64], ..statement.clone() }, &key.public()));
             assert!(is_signed_with(&statement, &key.public()));
         }
+    }
+
+    #[test]
+    fn a_remembered_extension_counts_for_no_other_extension_and_not_for_its_statement() {
+        let key = FederationKey::from_pkcs8(&FederationKey::generate_pkcs8().unwrap()).unwrap();
+        let public = key.public();
+        let mut statement = SignedStatement { key: "card".into(), extension: b"{}".into(), ..Default::default() };
+        key.sign(&mut statement);
+        verify_extensions_ahead([(&statement, public.as_slice()); 2].into_iter());
+        assert!(VERIFIED.lock().contains(&signing::extension_fingerprint(&statement, &public)));
+        assert!(!is_extension_signed_with(&SignedStatement { extension: vec![1], ..statement.clone() }, &public));
+        assert!(!is_extension_signed_with(&SignedStatement { number: 1, ..statement.clone() }, &public));
+        let signature = statement.extension_signature.clone();
+        assert!(!is_signed_with(&SignedStatement { signature, ..statement.clone() }, &public));
+        assert!(is_extension_signed_with(&statement, &public));
     }
 
     #[test]

@@ -5,7 +5,9 @@
 //! such a form, for example from a compromised member that proposes it first, members fetch the extension from each other.
 
 use isthmus_types::statement::{Content, extension::MAX_EXTENSION_SIZE};
-use isthmus_wire::{federation::SignedStatement, signing};
+use isthmus_wire::federation::SignedStatement;
+
+use crate::state::is_extension_signed_with;
 
 /// The reason why an extension is dropped.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +25,9 @@ pub(super) fn check(statement: &SignedStatement, key: &[u8]) -> Result<(), Inval
     if statement.extension.len() > MAX_EXTENSION_SIZE {
         return Err(InvalidExtension::TooLarge(statement.extension.len()));
     }
-    signing::verify_extension(statement, key).map_err(|_| InvalidExtension::Unsigned)?;
+    if !is_extension_signed_with(statement, key) {
+        return Err(InvalidExtension::Unsigned);
+    }
     if statement.extension.is_empty() {
         return Ok(());
     }

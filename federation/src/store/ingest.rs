@@ -7,7 +7,7 @@ use isthmus_wire::federation::{SignedStatement, watch_event::Event};
 use prost::Message;
 
 use super::{CLUSTER_INFO_KEY, Inner, StatementStore, card::Card, extension};
-use crate::state::{Update, verified_write, verify_ahead, version_of};
+use crate::state::{Update, verified_write, verify_ahead, verify_extensions_ahead, version_of};
 
 /// The result of [`StatementStore::ingest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,9 @@ impl StatementStore {
         let keyed: Vec<_> =
             new.filter_map(|statement| Some((statement, inner.key_of_signer(statement)?.to_vec()))).collect();
         drop(inner);
-        verify_ahead(keyed.iter().map(|(statement, key)| (*statement, key.as_slice())));
+        let keyed = keyed.iter().map(|(statement, key)| (*statement, key.as_slice()));
+        verify_ahead(keyed.clone());
+        verify_extensions_ahead(keyed);
     }
 
     /// Adds a statement after verifying the signature of its cluster. It does not matter who delivered it. An invalid

@@ -158,7 +158,9 @@ pub fn verify_extension(statement: &SignedStatement, key: &[u8]) -> Result<(), I
         return Ok(());
     }
     let what = format!("the extension of {}", statement.key);
+    // As for a statement, a single check and a batch must accept the same signatures.
     verify(key, &extension_bytes(statement), &statement.extension_signature, &what, &statement.cluster)
+        .or_else(|error| extension_item(statement, key).and_then(|item| item.verify_single().ok()).ok_or(error))
 }
 
 /// Returns true if [`verify_statement`] accepts each statement with its key. It costs a fraction of verifying them one by
@@ -175,7 +177,7 @@ pub fn are_all_signed(statements: &[(&SignedStatement, &[u8])]) -> bool {
 }
 
 /// Returns true if the extension of each statement that has one is signed with its key, at a fraction of the cost of
-/// [`verify_extension`]. It follows ZIP 215, and so accepts a few odd signatures more, which only the key's owner can make.
+/// [`verify_extension`].
 #[must_use]
 pub fn are_all_extensions_signed(statements: &[(&SignedStatement, &[u8])]) -> bool {
     let mut verifier = batch::Verifier::new();
@@ -184,9 +186,8 @@ pub fn are_all_extensions_signed(statements: &[(&SignedStatement, &[u8])]) -> bo
         if statement.extension.is_empty() && statement.extension_signature.is_empty() {
             continue;
         }
-        let Ok(key) = VerificationKeyBytes::try_from(*key) else { return false };
-        let Ok(signature) = Signature::from_slice(&statement.extension_signature) else { return false };
-        verifier.queue(batch::Item::from((key, signature, &extension_bytes(statement))));
+        let Some(item) = extension_item(statement, key) else { return false };
+        verifier.queue(item);
         has_any = true;
     }
     !has_any || verifier.verify(rand::rng()).is_ok()
@@ -199,10 +200,24 @@ fn batch_item(statement: &SignedStatement, key: &[u8]) -> Option<batch::Item> {
     Some((key, signature, &statement_bytes(statement)).into())
 }
 
+/// Does the same for the extension of a statement.
+fn extension_item(statement: &SignedStatement, key: &[u8]) -> Option<batch::Item> {
+    let key = VerificationKeyBytes::try_from(key).ok()?;
+    let signature = Signature::from_slice(&statement.extension_signature).ok()?;
+    Some((key, signature, &extension_bytes(statement)).into())
+}
+
 /// Returns a hash of everything on which the result of [`verify_statement`] depends.
 #[must_use]
 pub fn statement_fingerprint(statement: &SignedStatement, key: &[u8]) -> Vec<u8> {
     let bytes = length_prefixed("", [key, &statement_bytes(statement), &statement.signature]);
+    digest(&SHA256, &bytes).as_ref().to_vec()
+}
+
+/// Returns a hash of everything on which the result of [`verify_extension`] depends. It is no statement's fingerprint.
+#[must_use]
+pub fn extension_fingerprint(statement: &SignedStatement, key: &[u8]) -> Vec<u8> {
+    let bytes = length_prefixed("", [key, &extension_bytes(statement), &statement.extension_signature]);
     digest(&SHA256, &bytes).as_ref().to_vec()
 }
 

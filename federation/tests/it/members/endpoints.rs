@@ -5,11 +5,15 @@ use isthmus_base::{
     grpc,
     tls::{self, AllowedPeers},
 };
-use isthmus_federation::backup;
+use isthmus_federation::{
+    backup,
+    raft::{TypeConfig, log::Log},
+};
 use isthmus_types::statement::{ClusterInfo, Content};
 use isthmus_wire::federation::{
     SignedStatement, WatchRequest, member_client::MemberClient, publish_response::Outcome, watch_event::Event,
 };
+use openraft::storage::RaftLogStorage;
 use serde_json::json;
 use tonic::transport::Channel;
 
@@ -81,6 +85,30 @@ fn a_change_of_endpoints_reaches_a_new_member_and_a_backup_and_delays_no_later_s
 
     east.publish_as_control(&Content::ClusterInfo(ClusterInfo::default()), 3);
     east.wait_until_committed(3);
+}
+
+#[test]
+fn a_new_member_of_a_large_mesh_gets_one_snapshot_and_then_the_later_endpoints() {
+    let east = Cluster::start_new("us-east", [127, 48, 205, 1]);
+    let mut west = Cluster::start_new("us-west", [127, 48, 205, 2]);
+    east.post("/bootstrap", &json!({})).unwrap();
+    let large = |group: u64, ready| {
+        let Content::Summary(mut summary) = summary(&group.to_string(), ready) else { unreachable!() };
+        summary.labels.insert("padding".into(), "x".repeat(50_000));
+        Content::Summary(summary)
+    };
+    let logged: Vec<_> = (1..=4).map(|group| east.publish_as_control(&large(group, 1), group)).collect();
+    east.wait_until_committed(4);
+    let last_entry = east.running.as_ref().unwrap().1.status().applied;
+    let change = east.publish_as_control(&large(1, 2), 5);
+    west.join(&east);
+    logged[1..].iter().chain([&change]).for_each(|statement| west.wait_for_statement(statement));
+    eventually("it has the log", || west.running.as_ref().unwrap().1.status().applied, |applied| *applied > last_entry);
+
+    west.kill();
+    let mut log = Log::open(&west.state_dir.path().join("log.redb"), false).unwrap();
+    let state = east.running.as_ref().unwrap().0.block_on(RaftLogStorage::<TypeConfig>::get_log_state(&mut log));
+    assert!(state.unwrap().last_purged_log_id.is_some(), "its log begins after a snapshot");
 }
 
 #[test]
