@@ -1,8 +1,8 @@
 //! `cargo bench -p isthmus-dashboard --bench large_mesh [-- DIRECTORY]`: what the dashboard costs one control plane in a
 //! mesh of 20 clusters with 300 services each. With a directory, it writes the answers there as JSON.
 //!
-//! Goals: each answer but the matrix of readiness within 1 s, and the steady work within 1 % of a core. Signatures and the
-//! network are not included.
+//! The bounds are multiples of the time that decoding the summaries takes in the same run, so they hold on any machine. That
+//! work cannot be avoided. Signatures and the network are not included.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a measurement reports failures by panics")]
 
@@ -23,6 +23,10 @@ use isthmus_dashboard::{
 use sample::Sample;
 use serde::Serialize;
 
+/// The allocator of the control plane.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const CLUSTERS: usize = 20;
 const SERVICES: usize = 300;
 /// Windows of 5 s.
@@ -31,6 +35,17 @@ const WINDOWS: u32 = 60;
 const REPORTS: usize = 20;
 /// The catalog of every cluster changes once in this many windows.
 const CATALOG_EVERY: u32 = 6;
+/// All steady work may take this many times as long as decoding the summaries.
+const MAX_STEADY_RATIO: f64 = 6.0;
+/// An answer may take as long as decoding the summaries of all windows. The matrix of readiness has no bound.
+const MAX_ANSWER_RATIO: f64 = 1.0;
+
+/// The time that the first cluster works.
+#[derive(Default)]
+struct Work {
+    decoding: Duration,
+    other: Duration,
+}
 
 fn main() {
     // `cargo test --benches` starts every target to list its tests; this one has none.
@@ -38,20 +53,23 @@ fn main() {
         return;
     }
     let mut sample = Sample::new(CLUSTERS, SERVICES);
-    let (busy, records) = steady_work(&mut sample);
+    let (work, records) = steady_work(&mut sample);
+    let busy = work.decoding + work.other;
     let percent = 100.0 * busy.as_secs_f64() / f64::from(5 * WINDOWS);
-    let (summary, record) = (sample.summary(0).encode().len(), records[0].bytes.len());
-    println!("steady work: {percent:.2} % of a core; a summary has {summary} bytes, a record {record}\n");
+    let steady = busy.div_duration_f64(work.decoding);
+    println!("steady work: {percent:.2} % of a core, which is {steady:.1} times the decoding of the summaries");
+    println!("a summary has {} bytes, a record {}\n", sample.summary(0).encode().len(), records[0].bytes.len());
     println!("| answer | ms | kB |\n| --- | --- | --- |");
-    let slowest = answers(&sample, &records);
-    assert!(cfg!(debug_assertions) || percent < 1.0 && slowest < Duration::from_secs(1), "a goal is missed");
+    let slowest = answers(&sample, &records).div_duration_f64(work.decoding);
+    println!("\nthe slowest answer takes {slowest:.2} times the decoding of all windows");
+    assert!(cfg!(debug_assertions) || steady < MAX_STEADY_RATIO && slowest < MAX_ANSWER_RATIO, "a bound is exceeded");
 }
 
-/// Returns the time that the first cluster works, and its records.
-fn steady_work(sample: &mut Sample) -> (Duration, Vec<Record>) {
+/// Returns the work of the first cluster, and its records.
+fn steady_work(sample: &mut Sample) -> (Work, Vec<Record>) {
     let mut summaries: Vec<_> = (0..CLUSTERS).map(|from| sample.summary(from)).collect();
     let mut reviews: Vec<_> = (0..CLUSTERS).map(|_| Review::default()).collect();
-    let (mut busy, mut records) = (Duration::ZERO, vec![]);
+    let (mut work, mut records) = (Work::default(), vec![]);
     for window in 0..WINDOWS {
         for (from, summary) in summaries.iter_mut().enumerate() {
             let began = Instant::now();
@@ -66,9 +84,12 @@ fn steady_work(sample: &mut Sample) -> (Duration, Vec<Record>) {
                 summary.catalog.set(catalog);
             }
             let bytes = summary.encode();
-            let began = if from == 0 { began } else { Instant::now() };
+            if from == 0 {
+                work.other += began.elapsed();
+            }
+            let began = Instant::now();
             sample.dashboard.receive(&sample.names[from], &bytes, sample.now_ms).unwrap();
-            busy += began.elapsed();
+            work.decoding += began.elapsed();
         }
         let began = Instant::now();
         for _ in 0..5 {
@@ -76,9 +97,9 @@ fn steady_work(sample: &mut Sample) -> (Duration, Vec<Record>) {
             black_box(Part::new(sample.status(0)));
             records.extend(sample.dashboard.update(sample.membership.clone(), sample.now_ms));
         }
-        busy += began.elapsed();
+        work.other += began.elapsed();
     }
-    (busy, records)
+    (work, records)
 }
 
 /// Measures each answer, and returns the longest time. One full segment on disk stands for each of a range.

@@ -177,7 +177,7 @@ impl Diagnosis {
 
     fn examine_requests(&mut self, state: &State) {
         let published: Vec<_> = self.older_clusters.with_published(state).collect();
-        let requests = Requests::new(state, &published);
+        let mut requests = Requests::new(state);
         self.failed_ratio = requests.failed_ratio;
         self.denied_ratio = requests.denied_ratio;
         let differences = latency::differences(state, &requests, &published);
@@ -187,6 +187,8 @@ impl Diagnosis {
         self.blames.clear();
         let causes = causes::causes(state, &calls, &mut self.history);
         self.pending = causes.pending.into_iter().map(str::to_owned).collect();
+        let harms = causes.list.iter().flat_map(|cause| &cause.harms);
+        requests.add(state, harms.map(|(key, _)| key.service).collect());
         for cause in causes.list {
             let (symptoms, blame) = applications::symptoms(state, &requests, cause);
             self.of_requests.extend(symptoms);

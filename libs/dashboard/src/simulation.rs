@@ -152,35 +152,43 @@ impl<'a> Outcome<'a> {
 /// of one service does, so it can meet more.
 pub(crate) struct Trial {
     pub(crate) findings: Vec<ReadinessFinding>,
-    /// What speaks for each service that is affected.
-    evidence: BTreeMap<String, Verdict>,
     /// The number of routes that were computed.
     pub(crate) work: usize,
 }
 
 impl Trial {
     pub(crate) fn new(model: &Model<'_>, domain: &FailureDomain) -> Self {
-        let mut trial = Self { findings: vec![], evidence: BTreeMap::new(), work: 0 };
-        trial.add(model, &Assumptions { down: domain.clusters.clone(), ..Assumptions::default() });
-        trial.add(model, &Assumptions { drained: domain.clusters.clone(), ..Assumptions::default() });
+        Self::run(model, domain, |_, _| {})
+    }
+
+    /// Returns the findings of a trial, and the grade of each service.
+    pub(crate) fn report(model: &Model<'_>, domain: &FailureDomain) -> ReadinessReport {
+        let mut evidence = BTreeMap::new();
+        let trial = Self::run(model, domain, |outcome, assumed| {
+            for (service, verdict) in outcome.evidence(model, assumed) {
+                let earlier = evidence.remove(&service).unwrap_or_else(|| verdict.clone());
+                evidence.insert(service, evidence::weaker(earlier, verdict));
+            }
+        });
+        verdicts::graded_report(trial.findings, evidence)
+    }
+
+    /// `inspect` sees the outcome of the loss, and then that of the drain.
+    fn run<'a>(model: &Model<'a>, domain: &FailureDomain, mut inspect: impl FnMut(&Outcome<'a>, &Assumptions)) -> Self {
+        let mut trial = Self { findings: vec![], work: 0 };
+        let down = Assumptions { down: domain.clusters.clone(), ..Assumptions::default() };
+        let drained = Assumptions { drained: domain.clusters.clone(), ..Assumptions::default() };
+        for assumed in [down, drained] {
+            let outcome = Outcome::new(model, &assumed);
+            inspect(&outcome, &assumed);
+            trial.add(outcome, assumed.down.is_empty());
+        }
         trial
     }
 
-    /// Returns the findings, and the grade of each service.
-    pub(crate) fn into_report(self) -> ReadinessReport {
-        verdicts::graded_report(self.findings, self.evidence)
-    }
-
-    fn add(&mut self, model: &Model<'_>, assumed: &Assumptions) {
-        let outcome = Outcome::new(model, assumed);
-        for (service, verdict) in outcome.evidence(model, assumed) {
-            let earlier = self.evidence.remove(&service).unwrap_or_else(|| verdict.clone());
-            self.evidence.insert(service, evidence::weaker(earlier, verdict));
-        }
-        let Outcome { peak, mut findings, .. } = outcome;
+    fn add(&mut self, Outcome { peak, mut findings, .. }: Outcome<'_>, only_if_drained: bool) {
         let known: BTreeSet<_> = self.findings.iter().map(report::subject).collect();
         findings.retain(|finding| !known.contains(&report::subject(finding)));
-        let only_if_drained = assumed.down.is_empty();
         self.findings.extend(findings.into_iter().map(|finding| ReadinessFinding { only_if_drained, ..finding }));
         self.work += peak.routes.len();
     }

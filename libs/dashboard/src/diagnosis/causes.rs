@@ -25,7 +25,7 @@ use std::{
 use self::{
     explanation::SLACK_MS,
     graph::Graph,
-    harm::{Harm, Key},
+    harm::{Harm, Key, harms},
     history::History,
     roles::Roles,
 };
@@ -82,7 +82,13 @@ struct Rank {
 }
 
 pub(super) fn causes<'a>(state: &'a State, calls: &[Call<'a>], history: &mut History) -> Causes<'a> {
-    let mut graph = Graph::new(state, calls, history);
+    history.expire(state.now_ms);
+    let harms = harms(state, calls);
+    // A healthy mesh of many calls always has faint deviations. Linking them would explain nothing that is reported.
+    if harms.values().all(|harm| !harm.is_evident) && state.incidents().next().is_none() {
+        return Causes { list: vec![], pending: BTreeSet::new() };
+    }
+    let mut graph = Graph::new(harms, calls, history, state.now_ms);
     let roles = LazyCell::new(|| Roles::new(state, calls));
     let mut by_service = BTreeMap::<&str, Vec<Key<'a>>>::new();
     let mut pending = BTreeSet::new();

@@ -2,6 +2,8 @@
 
 mod blame;
 
+use std::collections::BTreeSet;
+
 use isthmus_mesh::{internal::certificate_fault::CertificateFault, name::ClusterName};
 
 use self::blame::Sighting;
@@ -24,13 +26,14 @@ const AFTERMATH_MS: u64 = 10_000;
 
 pub(super) fn symptoms(state: &State) -> Vec<Symptom> {
     let mut sightings = vec![];
+    let members: BTreeSet<_> = state.names().collect();
     for (from, summary) in state.reporting() {
         // Observers of earlier releases report an offline machine as down.
         for (to, peer) in summary.status.peers.iter().filter(|(to, _)| !state.is_offline(to)) {
             let findings = peer.link.findings.iter().filter_map(|finding| of_finding(state, from, to, finding));
             let all =
                 missing_path(state, from, to, peer).into_iter().chain(findings).chain(packet_loss(state, to, peer));
-            let all = all.filter(|_| state.names().any(|name| name == to));
+            let all = all.filter(|_| members.contains(to));
             sightings.extend(all.map(|symptom| Sighting { from, to, symptom }));
         }
     }

@@ -1,10 +1,10 @@
-//! The last window of the services that have deviating, slow or declined requests.
+//! The last window of the services that are slow, or that the diagnosis is about.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{failover::window::LATENCY_BOUNDS_MS, name::ClusterName};
 
-use super::{deviations::Call, links::may_harm_requests};
+use super::links::may_harm_requests;
 use crate::{
     state::{State, rates::Rate},
     summary::{Counts, FlowCounts, OTHER},
@@ -18,7 +18,7 @@ pub(super) type ByClient<'a> = BTreeMap<&'a ClusterName, Rate>;
 
 /// The requests that only the application can have harmed, because they crossed no link or a sound one.
 pub(super) struct Requests<'a> {
-    /// By service and serving cluster. Services without any sign of trouble are left out.
+    /// By service and serving cluster. It has the services with a slow flow, and those that were [added](Self::add).
     pub(super) services: BTreeMap<&'a str, BTreeMap<&'a ClusterName, ByClient<'a>>>,
     /// The part of all requests of the mesh that failed, whatever the reason.
     pub(super) failed_ratio: f64,
@@ -27,10 +27,9 @@ pub(super) struct Requests<'a> {
 }
 
 impl<'a> Requests<'a> {
-    pub(super) fn new(state: &'a State, calls: &[Call<'a>]) -> Self {
+    pub(super) fn new(state: &'a State) -> Self {
         let mut requests = Self { services: BTreeMap::new(), failed_ratio: 0.0, denied_ratio: 0.0 };
-        let mut suspects: BTreeSet<_> = state.declines.iter().map(|finding| finding.service.as_str()).collect();
-        suspects.extend(calls.iter().map(|call| call.deviation.service.as_str()));
+        let mut slow = BTreeSet::new();
         let mut all = 0.0;
         let mut failed = 0.0;
         let mut denied = 0.0;
@@ -40,30 +39,34 @@ impl<'a> Requests<'a> {
                 all += counts.total() as f64;
                 failed += counts.failed.saturating_add(counts.refused) as f64;
                 if is_mostly_slow(counts) && key.service != OTHER {
-                    suspects.insert(key.service);
+                    slow.insert(key.service);
                 }
             }
         }
         // A gRPC status may arrive in a later window than its response head.
         requests.failed_ratio = if failed > 0.0 { failed / f64::max(all, failed) } else { 0.0 };
         requests.denied_ratio = if denied > 0.0 { denied / f64::max(all, denied) } else { 0.0 };
-        if !suspects.is_empty() {
-            requests.add_flows(state, &suspects);
-        }
+        requests.add(state, slow);
         requests
     }
 
-    fn add_flows(&mut self, state: &'a State, services: &BTreeSet<&str>) {
+    /// Adds the requests of further services.
+    pub(super) fn add(&mut self, state: &'a State, mut services: BTreeSet<&str>) {
+        services.retain(|service| !self.services.contains_key(service));
+        if services.is_empty() {
+            return;
+        }
         for (from, summary) in state.reporting() {
             let sound = state.names().filter(|to| is_sound(state, from, to));
             let sound: BTreeMap<_, _> = sound.map(|to| (to.as_str(), to)).collect();
-            for FlowCounts { key, counts, .. } in
-                summary.traffic.each_flow().filter(|flow| services.contains(flow.key.service))
-            {
-                let Some(to) = sound.get(key.cluster) else { continue };
-                let by_client = self.services.entry(key.service).or_default().entry(to).or_default();
-                by_client.entry(from).or_default().add(&Rate::new(counts, summary.traffic.per_second()));
-            }
+            summary.traffic.each_destination(
+                |_| true,
+                |service, cluster, flows| {
+                    let Some(to) = sound.get(cluster).filter(|_| services.contains(service)) else { return };
+                    let by_client = self.services.entry(service).or_default().entry(to).or_default();
+                    by_client.entry(from).or_default().add(&Rate::of_flows(flows, summary.traffic.per_second()));
+                },
+            );
         }
     }
 

@@ -21,7 +21,7 @@ impl Snapshot {
         let mut scenarios = vec![];
         let mut rows = BTreeMap::<String, BTreeMap<_, _>>::new();
         for domain in FailureDomain::all(state) {
-            let report = Trial::new(&model, &domain).into_report();
+            let report = Trial::report(&model, &domain);
             for (service, cell) in column(&report) {
                 rows.entry(service.to_owned()).or_default().insert(domain.name.clone(), cell);
             }

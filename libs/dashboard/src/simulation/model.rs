@@ -1,7 +1,7 @@
 //! The routes, calls and findings of the clusters that report, indexed so that a scenario finds what it touches.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::OnceLock,
 };
 
@@ -18,6 +18,7 @@ use super::{
     links::Links,
 };
 use crate::{
+    by_name::SeededMap,
     ingress::HostIndex,
     state::{
         Route, State, revisions,
@@ -91,17 +92,17 @@ struct ServiceFacts<'a> {
 
 pub(crate) struct Model<'a> {
     pub(super) state: &'a State,
-    members: HashMap<&'a str, &'a ClusterName>,
-    sites: HashMap<Site<'a>, SiteFacts<'a>>,
-    services: HashMap<&'a str, ServiceFacts<'a>>,
+    members: SeededMap<&'a str, &'a ClusterName>,
+    sites: SeededMap<Site<'a>, SiteFacts<'a>>,
+    services: SeededMap<&'a str, ServiceFacts<'a>>,
     /// The routes that send requests to each cluster, or from it.
-    routes_through: HashMap<&'a ClusterName, Vec<Site<'a>>>,
-    findings: HashMap<&'a str, Vec<Reported<'a>>>,
+    routes_through: SeededMap<&'a ClusterName, Vec<Site<'a>>>,
+    findings: SeededMap<&'a str, Vec<Reported<'a>>>,
     /// The services with a finding that holds once a cluster is lost, wherever their routes lead.
-    reliant: HashMap<&'a ClusterName, BTreeSet<&'a str>>,
+    reliant: SeededMap<&'a ClusterName, BTreeSet<&'a str>>,
     single_active: BTreeSet<String>,
     /// By the cluster that serves them.
-    spills: HashMap<&'a ClusterName, Vec<Spill<'a>>>,
+    spills: SeededMap<&'a ClusterName, Vec<Spill<'a>>>,
     /// The pods whose peak exceeds their declared capacity even now.
     pub(super) overloaded_at_peak: BTreeSet<Site<'a>>,
     pub(super) links: Links<'a>,
@@ -125,12 +126,12 @@ impl<'a> Model<'a> {
         let mut model = Self {
             state,
             members: state.names().map(|name| (name.as_str(), name)).collect(),
-            sites: HashMap::new(),
-            services: HashMap::new(),
-            routes_through: HashMap::new(),
-            findings: HashMap::new(),
-            reliant: HashMap::new(),
-            spills: HashMap::new(),
+            sites: SeededMap::default(),
+            services: SeededMap::default(),
+            routes_through: SeededMap::default(),
+            findings: SeededMap::default(),
+            reliant: SeededMap::default(),
+            spills: SeededMap::default(),
             overloaded_at_peak: BTreeSet::new(),
             single_active: state.single_active().map(|(service, _)| service).collect(),
             links: Links::new(state),

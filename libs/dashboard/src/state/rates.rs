@@ -35,17 +35,30 @@ pub(crate) struct Rate {
 
 impl Rate {
     pub(crate) fn new(counts: &Counts, per_second: f64) -> Self {
-        let rate = |count: u64| count as f64 * per_second;
+        Self::of_sum(std::iter::once(counts), per_second)
+    }
+
+    /// Returns the sum of the rates of several flows in one window.
+    pub(crate) fn of_flows(flows: &[FlowCounts<'_>], per_second: f64) -> Self {
+        Self::of_sum(flows.iter().map(|flow| flow.counts), per_second)
+    }
+
+    fn of_sum<'a>(all: impl Iterator<Item = &'a Counts> + Clone, per_second: f64) -> Self {
+        let rate = |count: fn(&Counts) -> u64| all.clone().map(count).fold(0, u64::saturating_add) as f64 * per_second;
+        let mut latency = [0_u64; LATENCY_BUCKETS];
+        for counts in all.clone() {
+            latency.iter_mut().zip(&counts.latency).for_each(|(sum, count)| *sum = sum.saturating_add(*count));
+        }
         Self {
-            all: rate(counts.total()),
-            failed: rate(counts.failed.saturating_add(counts.refused)),
-            refused: rate(counts.refused),
-            unanswered: rate(counts.unanswered),
-            spilled: rate(counts.spilled),
-            connections: rate(counts.connections),
-            attempts_started: rate(counts.attempts_started),
-            attempts_ended: rate(counts.attempts_ended),
-            ..Self::of_latency(&counts.latency, per_second)
+            all: rate(Counts::total),
+            failed: rate(|counts| counts.failed.saturating_add(counts.refused)),
+            refused: rate(|counts| counts.refused),
+            unanswered: rate(|counts| counts.unanswered),
+            spilled: rate(|counts| counts.spilled),
+            connections: rate(|counts| counts.connections),
+            attempts_started: rate(|counts| counts.attempts_started),
+            attempts_ended: rate(|counts| counts.attempts_ended),
+            ..Self::of_latency(&latency, per_second)
         }
     }
 
@@ -157,19 +170,18 @@ impl Rates {
     /// Adds the requests of the clients in one cluster.
     pub(crate) fn add_traffic(&mut self, from: &str, traffic: &Traffic, is_member: impl Fn(&str) -> bool) {
         let pairs = self.pairs.entry(from.to_owned()).or_default();
-        for FlowCounts { key, counts, .. } in
-            traffic.each_flow().filter(|flow| flow.key.cluster.is_empty() || is_member(flow.key.cluster))
-        {
-            // Such a flow has only exchanges, which are no requests. Its host may be that of a ServiceEntry.
-            if *counts == Counts::default() {
-                continue;
+        // A flow without counts has only exchanges, which are no requests. Its host may be that of a ServiceEntry.
+        let has_requests = |flow: &FlowCounts<'_>| *flow.counts != Counts::default();
+        traffic.each_destination(has_requests, |service, cluster, flows| {
+            if !cluster.is_empty() && !is_member(cluster) {
+                return;
             }
-            let rate = Rate::new(counts, traffic.per_second());
-            update(pairs, key.cluster, |sum| sum.add(&rate));
-            if key.service != OTHER && !key.service.is_empty() {
-                update(&mut self.services, key.service, |load| load.add_flow(key.cluster, &rate));
+            let rate = Rate::of_flows(flows, traffic.per_second());
+            update(pairs, cluster, |sum| sum.add(&rate));
+            if service != OTHER && !service.is_empty() {
+                update(&mut self.services, service, |load| load.add_flow(cluster, &rate));
             }
-        }
+        });
         pairs.iter().for_each(|(to, rate)| self.total.add_flow(to, rate));
     }
 

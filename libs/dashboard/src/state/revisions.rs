@@ -1,11 +1,14 @@
 //! Tells when a service has changed in a cluster, so that earlier requests no longer prove anything.
 
-use std::{cell::OnceCell, collections::HashMap};
+use std::cell::OnceCell;
 
 use isthmus_mesh::hash::fnv1a;
 
 use super::track_record::{Pods, Sites};
-use crate::summary::{ClusterSummary, Entry};
+use crate::{
+    by_name::SeededMap,
+    summary::{ClusterSummary, Entry},
+};
 
 /// Returns a digest of the versions of a service's pods, and of the configuration that applies to them. `None`: the
 /// cluster does not tell its configuration, because it has just started or runs an older release.
@@ -20,11 +23,11 @@ pub(crate) fn configuration(summary: &ClusterSummary, service: &str) -> u32 {
 }
 
 /// The catalogs of the clusters that report. Each is indexed when a flow first needs it, so an idle mesh pays nothing.
-pub(crate) struct Catalogs<'a>(HashMap<&'a str, Indexed<'a>>);
+pub(crate) struct Catalogs<'a>(SeededMap<&'a str, Indexed<'a>>);
 
 struct Indexed<'a> {
     summary: &'a ClusterSummary,
-    entries: OnceCell<HashMap<&'a str, &'a Entry>>,
+    entries: OnceCell<SeededMap<&'a str, &'a Entry>>,
 }
 
 impl<'a> Catalogs<'a> {

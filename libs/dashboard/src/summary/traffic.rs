@@ -5,7 +5,7 @@ mod exchanges;
 mod internal;
 mod statuses;
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::cmp::Reverse;
 
 use isthmus_mesh::failover::window::LATENCY_BUCKETS;
 use prost::Message;
@@ -22,6 +22,7 @@ use super::{
     part::{Content, InvalidSummary, OTHER, require},
     status::MAX_CLUSTERS,
 };
+use crate::by_name::SeededMap;
 
 /// The number of flows with their caller. As many again keep their service.
 const MAX_FLOWS: usize = 2000;
@@ -189,6 +190,37 @@ impl Traffic {
     pub(crate) fn per_second(&self) -> f64 {
         1000.0 / self.window_ms.max(1000) as f64
     }
+
+    /// Calls `visit` with each service and serving cluster, and with those of their flows that are `wanted`. A service has
+    /// several callers, so this saves most lookups by name.
+    pub(crate) fn each_destination<'a>(
+        &'a self,
+        wanted: impl Fn(&FlowCounts<'a>) -> bool,
+        mut visit: impl FnMut(&'a str, &'a str, &[FlowCounts<'a>]),
+    ) {
+        let destination = |flow: &Flow| (flow.service, flow.cluster);
+        let mut flows: Vec<_> = self.flows.iter().collect();
+        flows.sort_by_key(|flow| destination(flow));
+        let mut named = vec![];
+        for group in flows.chunk_by(|one, other| destination(one) == destination(other)) {
+            named.clear();
+            named.extend(group.iter().filter_map(|flow| self.with_names(flow)).filter(&wanted));
+            if let Some(first) = named.first() {
+                visit(first.key.service, first.key.cluster, &named);
+            }
+        }
+    }
+
+    fn with_names<'a>(&'a self, flow: &'a Flow) -> Option<FlowCounts<'a>> {
+        let name = |index: u32| self.names.get(index as usize).map(String::as_str);
+        Some(FlowCounts {
+            key: FlowKey { caller: name(flow.caller)?, service: name(flow.service)?, cluster: name(flow.cluster)? },
+            counts: &flow.counts,
+            rejections: flow.rejections.unwrap_or_default(),
+            exchanges: flow.exchanges.as_deref().unwrap_or(Exchanges::NONE),
+            statuses: flow.statuses.as_deref().unwrap_or(Statuses::NONE),
+        })
+    }
 }
 
 impl Content for Traffic {
@@ -245,8 +277,8 @@ pub struct FlowTable {
     /// The bytes that are left for the names in declines.
     name_budget: usize,
     traffic: Traffic,
-    name_indexes: HashMap<String, u32>,
-    flow_indexes: HashMap<[u32; 3], usize>,
+    name_indexes: SeededMap<String, u32>,
+    flow_indexes: SeededMap<[u32; 3], usize>,
 }
 
 impl Default for FlowTable {
@@ -280,9 +312,11 @@ impl FlowTable {
     fn find_or_insert(&mut self, key: FlowKey<'_>) -> usize {
         let Traffic { names, flows, .. } = &mut self.traffic;
         let [caller, service, cluster] = [key.caller, key.service, key.cluster].map(|name| {
-            *self.name_indexes.entry(name.to_owned()).or_insert_with(|| {
+            self.name_indexes.get(name).copied().unwrap_or_else(|| {
+                let index = names.len() as u32;
                 names.push(name.to_owned());
-                names.len() as u32 - 1
+                self.name_indexes.insert(name.to_owned(), index);
+                index
             })
         });
         *self.flow_indexes.entry([caller, service, cluster]).or_insert_with(|| {

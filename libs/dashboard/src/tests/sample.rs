@@ -143,21 +143,26 @@ impl Sample {
         }
     }
 
-    /// Sums up a window in which each flow is reported this often.
+    /// Sums up a window in which the requests of each flow are divided among this many reports.
     pub fn traffic(&self, from: usize, reports: usize) -> Traffic {
         let mut table = FlowTable::default();
         for (index, service) in self.services.iter().enumerate() {
             let to = self.priorities(from, index).into_iter().find(|to| self.reaches(from, *to));
             for caller in 1..=3 {
-                let mut counts = Counts { refused: 50, ..Counts::default() };
-                if to.is_some() {
-                    counts = Counts { latency: vec![0; 16], ..Counts::default() };
-                    let mut random = fastrand::Rng::with_seed(self.now_ms + (index * 3 + caller) as u64);
-                    (0..50).for_each(|_| counts.latency[random.usize(2..16)] += 1);
-                }
+                let mut random = fastrand::Rng::with_seed(self.now_ms + (index * 3 + caller) as u64);
                 let caller = self.services.get(index + caller * caller).map_or("edge/ingress", String::as_str);
                 let key = FlowKey { caller, service, cluster: to.map_or("", |to| self.names[to].as_str()) };
-                (0..reports).for_each(|_| table.record(FlowCounts::new(key, &counts), || true));
+                for report in 0..reports {
+                    let requests = (report..50).step_by(reports);
+                    let mut counts = Counts::default();
+                    if to.is_some() {
+                        counts.latency = vec![0; 16];
+                        requests.for_each(|_| counts.latency[random.usize(2..16)] += 1);
+                    } else {
+                        counts.refused = requests.count() as u64;
+                    }
+                    table.record(FlowCounts::new(key, &counts), || true);
+                }
             }
         }
         table.finish(5000)

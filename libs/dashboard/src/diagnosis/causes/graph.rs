@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use super::{
     explanation::{Explanation, Outgoing, SLACK_MS},
-    harm::{Harm, Harms, Key, harms},
+    harm::{Harm, Harms, Key},
     history::History,
 };
-use crate::{diagnosis::deviations::Call, state::State, summary::Signal};
+use crate::{diagnosis::deviations::Call, summary::Signal};
 
 /// Until this many requests are harmed without an explanation, the service's own calls may not show why.
 const FEW_REQUESTS: f64 = 40.0;
@@ -30,8 +30,7 @@ pub(super) struct Link<'a> {
 }
 
 impl<'a> Graph<'a> {
-    pub(super) fn new(state: &'a State, calls: &[Call<'a>], history: &mut History) -> Self {
-        let harms = harms(state, calls);
+    pub(super) fn new(harms: Harms<'a>, calls: &[Call<'a>], history: &mut History, now_ms: u64) -> Self {
         let outgoing = Outgoing::new(calls);
         let mut gravest = BTreeMap::<&str, Key<'a>>::new();
         for (key, _) in harms.iter().filter(|(key, harm)| may_move_requests(**key, harm)) {
@@ -48,8 +47,8 @@ impl<'a> Graph<'a> {
         };
         let mut graph = Self { links: harms.iter().map(link).collect(), ends: BTreeMap::new(), harms };
         graph.find_ends();
-        graph.record(history, state.now_ms);
-        if graph.recall(history, state.now_ms) {
+        graph.record(history, now_ms);
+        if graph.recall(history, now_ms) {
             graph.find_ends();
         }
         graph
@@ -74,7 +73,6 @@ impl<'a> Graph<'a> {
 
     /// Notes the links that lead to an evident fault of another service.
     fn record(&self, history: &mut History, now_ms: u64) {
-        history.expire(now_ms);
         for (key, link) in &self.links {
             let Some(call) = link.explanation.call else { continue };
             let end = self.end(*key);

@@ -18,39 +18,46 @@ pub(super) struct Sighting<'a> {
     pub(super) symptom: Symptom,
 }
 
-/// For each kind and cluster, the clusters to which its links have that kind, as either end sees it.
-struct Affected<'a>(BTreeMap<(ProblemKind, &'a ClusterName), BTreeSet<&'a ClusterName>>);
+/// The links of one cluster that have one kind of symptom, as either end sees it.
+struct Links {
+    count: usize,
+    /// True if the cluster also has a working link without that kind.
+    has_sound_one: bool,
+}
+
+struct Affected<'a>(BTreeMap<(ProblemKind, &'a ClusterName), Links>);
 
 impl<'a> Affected<'a> {
-    fn new(sightings: &[Sighting<'a>]) -> Self {
-        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    fn new(state: &State, sightings: &[Sighting<'a>]) -> Self {
+        let mut far_ends = BTreeMap::<_, BTreeSet<_>>::new();
         for Sighting { from, to, symptom } in sightings.iter().filter(|one| is_of_network(one.symptom.subject.kind)) {
-            all.entry((symptom.subject.kind, *from)).or_default().insert(*to);
-            all.entry((symptom.subject.kind, *to)).or_default().insert(*from);
+            far_ends.entry((symptom.subject.kind, *from)).or_default().insert(*to);
+            far_ends.entry((symptom.subject.kind, *to)).or_default().insert(*from);
         }
-        Self(all)
+        let affected = far_ends.into_iter().map(|((kind, cluster), far_ends)| {
+            let mut peers = state.current(cluster).into_iter().flat_map(|summary| &summary.status.peers);
+            let has_sound_one = peers.any(|(name, peer)| peer.link.state == LinkState::Up && !far_ends.contains(name));
+            ((kind, cluster), Links { count: far_ends.len(), has_sound_one })
+        });
+        Self(affected.collect())
     }
 
     /// Returns true if more links of `suspect` have the kind than of `other`, and `other` has a working link without it.
     /// Without such a link, `other` may just as well be one of several clusters that have failed.
-    fn is_at_fault(&self, state: &State, kind: ProblemKind, suspect: &'a ClusterName, other: &'a ClusterName) -> bool {
-        let Some((of_suspect, of_other)) = self.0.get(&(kind, suspect)).zip(self.0.get(&(kind, other))) else {
-            return false;
-        };
-        let mut links = state.current(other).into_iter().flat_map(|summary| &summary.status.peers);
-        of_suspect.len() > of_other.len()
-            && links.any(|(third, peer)| peer.link.state == LinkState::Up && !of_other.contains(third))
+    fn is_at_fault(&self, kind: ProblemKind, suspect: &'a ClusterName, other: &'a ClusterName) -> bool {
+        let both = self.0.get(&(kind, suspect)).zip(self.0.get(&(kind, other)));
+        both.is_some_and(|(of_suspect, of_other)| of_suspect.count > of_other.count && of_other.has_sound_one)
     }
 }
 
 /// Gives each symptom its cluster. That is the far end, unless the other links show that the near end is at fault.
 pub(super) fn assign(state: &State, sightings: Vec<Sighting<'_>>) -> Vec<Symptom> {
-    let affected = Affected::new(&sightings);
+    let affected = Affected::new(state, &sightings);
     let mut of_far_ends = vec![];
     let mut of_near_ends = vec![];
     for Sighting { from, to, symptom } in sightings {
         let kind = symptom.subject.kind;
-        if affected.is_at_fault(state, kind, from, to) {
+        if affected.is_at_fault(kind, from, to) {
             let symptom = symptom.introduced(&format!("several links of {from} have this fault"));
             let symptom = with_remedy_in(from, symptom);
             // The cluster and the observer of a problem are the two ends of its link.
@@ -58,7 +65,7 @@ pub(super) fn assign(state: &State, sightings: Vec<Sighting<'_>>) -> Vec<Symptom
             continue;
         }
         // The remedy of a cluster that cannot be dialled names that cluster already.
-        let is_located = kind != ProblemKind::CannotDial && affected.is_at_fault(state, kind, to, from);
+        let is_located = kind != ProblemKind::CannotDial && affected.is_at_fault(kind, to, from);
         let symptom = if is_located { with_remedy_in(to, symptom) } else { symptom };
         of_far_ends.push(symptom.cluster(to.as_str()).seen_from(from.as_str()));
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::step::is_recent;
+use super::step::{Demand, is_recent};
 use crate::{state::rates::STEP_MS, summary::OTHER};
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -42,8 +42,8 @@ impl Peaks {
         self.days.first()
     }
 
-    pub(super) fn add(&mut self, demand: &BTreeMap<(&str, &str), f64>, now_ms: u64) {
-        let current: f64 = demand.values().sum();
+    pub(super) fn add(&mut self, demand: &[Demand<'_>], now_ms: u64) {
+        let current: f64 = demand.iter().map(|flow| flow.rps).sum();
         let [(first_ms, first), (second_ms, second)] = self.last_steps;
         self.last_steps = [(second_ms, second), (now_ms, current)];
         // Queues absorb a shorter burst, so only the load that has lasted for three steps in a row counts.
@@ -66,11 +66,15 @@ impl Peaks {
     }
 }
 
-fn caller_rates(demand: &BTreeMap<(&str, &str), f64>, factor: f64) -> Vec<CallerRate> {
-    let mut by_rate: Vec<_> = demand.iter().filter(|(_, rps)| **rps > 0.0).collect();
+fn caller_rates(demand: &[Demand<'_>], factor: f64) -> Vec<CallerRate> {
+    let mut by_caller = BTreeMap::<_, f64>::new();
+    for flow in demand.iter().filter(|flow| flow.rps > 0.0) {
+        *by_caller.entry((flow.from, flow.caller)).or_default() += flow.rps;
+    }
+    let mut by_rate = Vec::from_iter(by_caller);
     by_rate.sort_by(|(_, a), (_, b)| b.total_cmp(a));
     let mut rates = BTreeMap::<_, f64>::new();
-    for (rank, (&(cluster, caller), rps)) in by_rate.into_iter().enumerate() {
+    for (rank, ((cluster, caller), rps)) in by_rate.into_iter().enumerate() {
         let caller = if rank < MAX_CALLERS { caller } else { OTHER };
         *rates.entry((cluster, caller)).or_default() += rps * factor;
     }

@@ -1,10 +1,11 @@
-//! The flows of all clusters in one step, sorted by service.
+//! The flows of all clusters in one step, by service.
 
 use std::collections::BTreeMap;
 
 use isthmus_mesh::hash::fnv1a;
 
 use crate::{
+    by_name::SeededMap,
     state::rates::Rate,
     summary::{FlowCounts, Traffic},
 };
@@ -38,16 +39,23 @@ pub(crate) struct Pods {
 
 #[derive(Default)]
 pub(crate) struct Step<'a> {
-    pub(super) services: BTreeMap<&'a str, ServiceStep<'a>>,
+    pub(super) services: SeededMap<&'a str, ServiceStep<'a>>,
 }
 
 #[derive(Default)]
 pub(super) struct ServiceStep<'a> {
     pub(super) rate: Rate,
-    /// The requests a second that did not fail, by the cluster and the name of the caller. Failed requests are left out,
-    /// because the retries of an outage are no load to plan for.
-    pub(super) demand: BTreeMap<(&'a str, &'a str), f64>,
+    pub(super) demand: Vec<Demand<'a>>,
     pub(super) servers: BTreeMap<&'a str, Served<'a>>,
+}
+
+/// The requests of one flow.
+pub(super) struct Demand<'a> {
+    /// The cluster of the caller.
+    pub(super) from: &'a str,
+    pub(super) caller: &'a str,
+    /// Failed requests are left out, because the retries of an outage are no load to plan for.
+    pub(super) rps: f64,
 }
 
 /// What one cluster has served.
@@ -72,28 +80,39 @@ pub(super) struct Requests {
 impl<'a> Step<'a> {
     /// Adds the requests of the clients in one cluster.
     pub(crate) fn add_traffic(&mut self, from: &'a str, traffic: &'a Traffic, sites: &impl Sites) {
-        let is_known = |flow: &FlowCounts<'_>| {
-            (flow.counts.total() > 0 || flow.counts.attempts_ended > 0) && sites.has_route(flow.key.service, from)
-        };
-        for FlowCounts { key, counts, rejections, .. } in traffic.each_flow().filter(is_known) {
-            let service = self.services.entry(key.service).or_default();
-            let rate = Rate::new(counts, traffic.per_second());
+        let has_requests = |flow: &FlowCounts<'_>| flow.counts.attempts_ended > 0 || flow.counts.total() > 0;
+        let per_second = traffic.per_second();
+        traffic.each_destination(has_requests, |name, cluster, flows| {
+            if !sites.has_route(name, from) {
+                return;
+            }
+            let service = self.services.entry(name).or_default();
+            let rate = Rate::of_flows(flows, per_second);
             service.rate.add(&rate);
-            *service.demand.entry((from, key.caller)).or_default() += (rate.all - rate.failed).max(0.0);
-            let Some(pods) = sites.pods(key.service, key.cluster) else { continue };
+            service.demand.extend(flows.iter().map(|FlowCounts { key, counts, .. }| {
+                let served = counts.total().saturating_sub(counts.failed).saturating_sub(counts.refused);
+                Demand { from, caller: key.caller, rps: served as f64 * per_second }
+            }));
+            let Some(pods) = sites.pods(name, cluster) else { return };
             let new = || Served { pods, rate: Rate::default(), clients: BTreeMap::new() };
-            let served = service.servers.entry(key.cluster).or_insert_with(new);
+            let served = service.servers.entry(cluster).or_insert_with(new);
             served.rate.add(&rate);
             let requests = served.clients.entry(from).or_default();
-            requests.configuration = sites.configuration(key.service, from);
-            // An attempt that was shed or retried may have succeeded elsewhere, but these pods have not served it.
-            let repeated = counts.attempts_ended.saturating_sub(counts.total());
-            let rejected = [rejections.denied, rejections.rejected, repeated].into_iter();
-            requests.all = requests.all.saturating_add(counts.total()).saturating_add(repeated);
-            requests.failed = requests.failed.saturating_add(counts.failed);
-            requests.rejected = rejected.fold(requests.rejected, u64::saturating_add);
-            requests.callers.push(caller_digest(key.caller));
-        }
+            requests.configuration = sites.configuration(name, from);
+            flows.iter().for_each(|flow| requests.add(flow));
+        });
+    }
+}
+
+impl Requests {
+    fn add(&mut self, FlowCounts { key, counts, rejections, .. }: &FlowCounts<'_>) {
+        // An attempt that was shed or retried may have succeeded elsewhere, but these pods have not served it.
+        let repeated = counts.attempts_ended.saturating_sub(counts.total());
+        let rejected = [rejections.denied, rejections.rejected, repeated].into_iter();
+        self.all = self.all.saturating_add(counts.total()).saturating_add(repeated);
+        self.failed = self.failed.saturating_add(counts.failed);
+        self.rejected = rejected.fold(self.rejected, u64::saturating_add);
+        self.callers.push(caller_digest(key.caller));
     }
 }
 

@@ -1,23 +1,12 @@
 //! Adds and reads flows, for this crate and for control.
 
-use super::{Exchanges, FlowCounts, FlowKey, FlowTable, Rejections, Statuses, Traffic};
+use super::{FlowCounts, FlowTable, Rejections, Traffic};
 
 #[doc(hidden)]
 impl Traffic {
     /// Returns the flows.
     pub fn each_flow(&self) -> impl Iterator<Item = FlowCounts<'_>> {
-        let name = |index: u32| self.names.get(index as usize).map(String::as_str);
-        self.flows.iter().filter_map(move |flow| {
-            let key =
-                FlowKey { caller: name(flow.caller)?, service: name(flow.service)?, cluster: name(flow.cluster)? };
-            Some(FlowCounts {
-                key,
-                counts: &flow.counts,
-                rejections: flow.rejections.unwrap_or_default(),
-                exchanges: flow.exchanges.as_deref().unwrap_or(Exchanges::NONE),
-                statuses: flow.statuses.as_deref().unwrap_or(Statuses::NONE),
-            })
-        })
+        self.flows.iter().filter_map(|flow| self.with_names(flow))
     }
 }
 
