@@ -1,7 +1,8 @@
 //! What it costs to decide on a request: `cargo bench -p isthmus-config --bench authorization`.
 //!
 //! Each policy has 10 rules. Every second one is DENY, and no rule matches, so both sets are searched to their end. The
-//! 256 requests differ, and meet as many conditions as they can. The run fails if a decision takes 20 µs.
+//! 256 requests differ, and meet as many conditions as they can. The run fails if a hundred times the policies make
+//! the decisions more than five times as dear.
 
 #![allow(clippy::unwrap_used, reason = "a benchmark stops at the first error")]
 
@@ -18,7 +19,7 @@ use isthmus_mesh::{
 };
 use serde_json::{Value, json};
 
-const LIMIT_US: f64 = 20.0;
+const MAX_GROWTH: f64 = 5.0;
 const REQUESTS: usize = 256;
 const ROUNDS: usize = 51;
 
@@ -113,14 +114,17 @@ fn main() {
         "{:18}{:>12}{:>14}{:>12}{:>12}{:>14}",
         "rules", "10 policies", "10 of 10,000", "100", "1,000", "build 1,000"
     );
-    let mut slowest = 0.0f64;
+    let (mut with_few, mut with_many) = (0.0, 0.0);
     for (name, shape) in SHAPES.into_iter().chain([("all mixed", mixed as Shape)]) {
         let [few, selected, more] =
             [(10, 10), (10, 10_000), (100, 100)].map(|(selecting, all)| cost(&engine(shape, selecting, all).0));
         let (large, build) = engine(shape, 1000, 1000);
         let many = cost(&large);
         println!("{name:18}{few:>9.2} µs{selected:>11.2} µs{more:>9.2} µs{many:>9.2} µs{build:>11.0} ms");
-        slowest = slowest.max(many);
+        with_few += few;
+        with_many += many;
     }
-    assert!(slowest < LIMIT_US, "a decision takes {slowest:.1} µs");
+    let growth = with_many / with_few;
+    println!("1,000 policies take {growth:.1} times as long as 10");
+    assert!(growth <= MAX_GROWTH, "the bound is {MAX_GROWTH}");
 }

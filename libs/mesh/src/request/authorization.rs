@@ -7,6 +7,7 @@
 mod address_doubts;
 mod call;
 mod decision;
+mod header_lines;
 mod index;
 mod pattern_map;
 mod residual;

@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::{
     address_doubts::{ANY_ADDRESS, AddressDoubts, Doubt},
+    header_lines::HeaderLines,
     trust_domains::{ANY_CLUSTER, TrustDomains},
 };
 use crate::{
@@ -75,11 +76,24 @@ pub(super) struct Attributes<'a> {
     normalization: Normalization,
     principals: OnceCell<SmallVec<[String; 2]>>,
     other_paths: OnceCell<Vec<Alternative>>,
+    header_lines: OnceCell<HeaderLines>,
 }
 
 impl<'a> Attributes<'a> {
     pub(super) fn new(call: &'a Call<'a>, trust_domains: &'a TrustDomains, normalization: Normalization) -> Self {
-        Self { call, trust_domains, normalization, principals: OnceCell::new(), other_paths: OnceCell::new() }
+        Self {
+            call,
+            trust_domains,
+            normalization,
+            principals: OnceCell::new(),
+            other_paths: OnceCell::new(),
+            header_lines: OnceCell::new(),
+        }
+    }
+
+    /// Returns `None` for a TCP connection.
+    pub(super) fn header_lines(&self) -> Option<&HeaderLines> {
+        self.call.http.map(|request| self.header_lines.get_or_init(|| HeaderLines::of(request)))
     }
 
     /// Visits the values of an attribute. One that the call lacks has none.
@@ -115,7 +129,7 @@ impl<'a> Attributes<'a> {
             Attribute::Host => each_host(&http?.authority.to_ascii_lowercase(), visit),
             Attribute::Header(name) if name == "host" || name == ":authority" => each_host(http?.authority, visit),
             Attribute::Header(name) if is_pseudo_header(name) => plain(&http?.header(name)?),
-            Attribute::Header(name) => each_line(http?, name, visit),
+            Attribute::Header(name) => each_line(http?, self.header_lines()?, name, visit),
             Attribute::Claim(path) => {
                 self.call.tokens().for_each(|(claims, form)| each_claim(claims, path, form, visit));
             }
@@ -203,18 +217,10 @@ fn each_host(authority: &str, visit: &mut impl FnMut(&str, Form)) {
     }
 }
 
-/// Returns the name of a header as CGI and similar servers tell names apart.
-pub(super) fn folded(name: &str) -> impl Iterator<Item = u8> {
-    name.bytes().map(|byte| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' })
-}
-
-fn each_line(request: &RequestHead<'_>, name: &str, visit: &mut impl FnMut(&str, Form)) {
+fn each_line(request: &RequestHead<'_>, lines: &HeaderLines, name: &str, visit: &mut impl FnMut(&str, Form)) {
     let joined = request.headers.value(name).unwrap_or_default();
     let mut has_several = false;
-    request.headers.each(&mut |own, line| {
-        if own.len() != name.len() || !folded(own).eq(folded(name)) {
-            return;
-        }
+    for (own, line) in lines.named(name) {
         let form = match own.eq_ignore_ascii_case(name) {
             true if line.len() == joined.len() => Form::Plain,
             true => Form::Line,
@@ -225,7 +231,7 @@ fn each_line(request: &RequestHead<'_>, name: &str, visit: &mut impl FnMut(&str,
         if line.contains(',') || line.trim() != line {
             line.split(',').for_each(|item| visit(item.trim(), Form::Derived));
         }
-    });
+    }
     if has_several {
         visit(&joined, Form::Derived);
     }

@@ -11,14 +11,12 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 
 use super::{
-    call::{Attributes, Form, folded, is_pseudo_header},
+    call::{Attributes, Form, is_pseudo_header},
+    header_lines::folded_hash,
     pattern_map::PatternMap,
     rule::{Condition, Effect, Rule},
 };
-use crate::{
-    hash::{FastMap, fnv1a},
-    policy_attribute::Attribute,
-};
+use crate::{hash::FastMap, policy_attribute::Attribute};
 
 /// The conditions of a clause that are indexed. With the word for `notValues`, a block has the size of a cache line.
 const CONDITIONS: usize = 7;
@@ -101,7 +99,7 @@ impl Index {
 
     fn patterns_of(&mut self, attribute: &Attribute) -> &mut PatternMap<Postings> {
         let group = match attribute {
-            Attribute::Header(name) if !is_pseudo_header(name) => self.headers.entry(fnv1a(folded(name))).or_default(),
+            Attribute::Header(name) if !is_pseudo_header(name) => self.headers.entry(folded_hash(name)).or_default(),
             Attribute::Claim(path) => self.claims.entry(path.first().cloned().unwrap_or_default()).or_default(),
             _ => &mut self.fixed,
         };
@@ -109,7 +107,7 @@ impl Index {
     }
 
     pub(super) fn tests_header(&self, name: &str) -> bool {
-        self.headers.contains_key(&fnv1a(folded(name)))
+        self.headers.contains_key(&folded_hash(name))
     }
 
     /// Returns the position of the first rule that matches.
@@ -161,15 +159,15 @@ impl Index {
     }
 
     /// Returns the attributes to look up for a call, each once.
-    fn groups_of(&self, Attributes { call, .. }: &Attributes<'_>) -> SmallVec<[&ByAttribute; 8]> {
+    fn groups_of(&self, attributes: &Attributes<'_>) -> SmallVec<[&ByAttribute; 8]> {
         let mut groups = SmallVec::<[&ByAttribute; 8]>::from_slice(&[&self.fixed]);
-        if let Some(request) = call.http.filter(|_| !self.headers.is_empty()) {
-            request.headers.each(&mut |name, _| {
-                let group = self.headers.get(&fnv1a(folded(name)));
-                groups.extend(group.filter(|group| !groups.iter().any(|known| std::ptr::eq(*known, *group))));
-            });
+        // Most rules test no header, and then the headers are not read.
+        if !self.headers.is_empty()
+            && let Some(lines) = attributes.header_lines()
+        {
+            groups.extend(lines.hashes().filter_map(|hash| self.headers.get(&hash)));
         }
-        let claims = call.tokens().flat_map(|(claims, _)| claims.payload().keys());
+        let claims = attributes.call.tokens().flat_map(|(claims, _)| claims.payload().keys());
         groups.extend(claims.filter_map(|name| self.claims.get(name)));
         groups
     }
