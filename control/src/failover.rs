@@ -28,7 +28,6 @@ pub mod warnings;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
@@ -298,13 +297,10 @@ impl Failover {
         }
     }
 
-    /// Replaces or removes a resource. An equal one keeps its allocation, by which the feed knows that it is unchanged.
+    /// Replaces or removes a resource. It is packed, because it is made only for the feed.
     fn set_resource(&mut self, key: &str, resource: Option<Resource>) {
-        if self.resources.get(key).map(AsRef::as_ref) == resource.as_ref() {
-            return;
-        }
         match resource {
-            Some(resource) => drop(self.resources.insert(key.into(), Arc::new(resource))),
+            Some(resource) => self.resources.set_packed(key.into(), resource),
             None => drop(self.resources.remove(key)),
         }
     }

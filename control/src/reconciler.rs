@@ -46,6 +46,8 @@ mod single_active;
 pub mod snapshot_cache;
 mod steering;
 mod task;
+#[cfg(test)]
+mod tests;
 mod zone_drains;
 
 use std::{

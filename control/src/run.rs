@@ -222,15 +222,15 @@ fn serve(
 }
 
 fn dump_snapshot(snapshot: &Snapshot, heartbeat: Option<&WireResource>) -> serde_json::Value {
-    let mut resources: Vec<_> = snapshot.resources().collect();
-    resources.sort_by_key(|resource| &resource.key);
+    let mut stored: Vec<_> = snapshot.stored().collect();
+    stored.sort_by_key(|one| one.key());
     let encoded = snapshot.further().values().chain(heartbeat).filter_map(|one| {
         let resource: serde_json::Value = serde_json::from_slice(&one.body).ok()?;
         Some(serde_json::json!({ "key": one.key, "version": one.version, "resource": resource }))
     });
-    let resources: Vec<_> = resources
+    let resources: Vec<_> = stored
         .into_iter()
-        .map(|one| serde_json::json!({ "key": *one.key, "version": one.version, "resource": one.resource }))
+        .map(|one| serde_json::json!({ "key": **one.key(), "version": one.version(), "resource": one.slot().to_value() }))
         .chain(encoded)
         .collect();
     serde_json::json!({ "run": CONTENT_RUN, "version": snapshot.version, "resources": resources })

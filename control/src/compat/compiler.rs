@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use isthmus_config::resource::Body;
-use isthmus_mesh::{model::Resource, name::ServiceName};
+use isthmus_mesh::{
+    model::{Resource, Service},
+    name::ServiceName,
+};
 
 use crate::{
     objects::SourceSnapshot,
@@ -12,6 +15,14 @@ use crate::{
 
 #[doc(hidden)]
 impl Compiled {
+    /// Returns the services among the resources.
+    pub fn services(&self) -> impl Iterator<Item = &Service> {
+        self.resources.with_prefix("service/").filter_map(|(_, resource)| match resource.as_ref() {
+            Resource::Service(service) => Some(service),
+            _ => None,
+        })
+    }
+
     /// Returns the services that have endpoints in this cluster.
     #[must_use]
     pub fn services_with_local_endpoints(&self) -> BTreeSet<&ServiceName> {

@@ -48,10 +48,14 @@ impl Services for WorkloadServices {
     }
 
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
-        self.resources.with_prefix(&format!("service/{namespace}/")).any(|(_, one)| self.named(one, scope).is_some())
+        self.resources.slots_with_prefix(&format!("service/{namespace}/")).any(|(_, slot)| match slot.as_plain() {
+            Some(service) => self.named(service, scope).is_some(),
+            // A packed service is only imported.
+            None => scope == HostScope::ClusterSet,
+        })
     }
 
     fn nameserver(&self, service: &ServiceName) -> Option<SocketAddr> {
-        self.resources.get(Import::key(service).as_str()).and(self.sidecar)
+        self.resources.slot(Import::key(service).as_str()).and(self.sidecar)
     }
 }

@@ -68,7 +68,7 @@ impl Services for ImportedServices {
     fn has_namespace(&self, namespace: &str, scope: HostScope) -> bool {
         // No name of a service sorts before "0".
         let Ok(first) = ServiceName::new(namespace, "0") else { return false };
-        let next = self.imports.range(first..).next();
+        let next = self.imports.slots_from(&first).next();
         scope == HostScope::ClusterSet && next.is_some_and(|(name, _)| name.namespace() == namespace)
     }
 

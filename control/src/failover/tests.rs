@@ -2,6 +2,8 @@
 
 mod zone_drains;
 
+use std::sync::Arc;
+
 use isthmus_config::compile::ServiceFailover;
 use isthmus_mesh::{
     failover::tiers::{Tier, TierCluster, TierList},

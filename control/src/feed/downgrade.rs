@@ -25,7 +25,7 @@ pub(super) struct Downgrade {
 impl Downgrade {
     /// Replaces `drained` in a message by the old form, and adds that form if a member has changed.
     pub(super) fn adapt(&mut self, snapshot: &Snapshot, part: &mut Part) {
-        part.upserts.retain(|resource| &*resource.key != Drained::KEY);
+        part.upserts.retain(|resource| resource.key != Drained::KEY);
         part.removals.retain(|key| key != Drained::KEY);
         let version_of = |key: String| snapshot.further().get(key.as_str()).map(|resource| resource.version);
         let sources = [

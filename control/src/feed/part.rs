@@ -1,16 +1,14 @@
 //! One message of a pass over the buckets.
 
-use std::sync::Arc;
-
 use isthmus_wire::feed::Resource as WireResource;
 
-use crate::reconciler::snapshot_cache::{Difference, VersionedResource};
+use crate::reconciler::snapshot_cache::Changes;
 
 /// A message for the client.
 #[derive(Debug, Default)]
 pub(super) struct Part {
-    pub(super) upserts: Vec<Arc<VersionedResource>>,
-    /// The upserts that exist only as bytes: those of further kinds, and old forms.
+    pub(super) upserts: Vec<WireResource>,
+    /// The upserts of further kinds, and old forms. They are sent first.
     pub(super) encoded: Vec<WireResource>,
     pub(super) removals: Vec<String>,
     pub(super) complete: Vec<u32>,
@@ -29,27 +27,22 @@ impl Part {
         self.upserts.is_empty() && self.encoded.is_empty() && self.removals.is_empty() && self.complete.is_empty()
     }
 
-    /// Adds the difference of a bucket.
-    pub(super) fn add(&mut self, bucket: usize, difference: Difference) {
-        self.bytes += size_of(&difference);
-        self.upserts.extend(difference.upserts);
-        self.removals.extend(difference.removals.iter().map(ToString::to_string));
-        self.complete.extend(difference.complete.then(|| u32::try_from(bucket).unwrap_or(u32::MAX)));
+    /// Adds the changes of a bucket.
+    pub(super) fn add(&mut self, bucket: usize, changes: Changes) {
+        self.bytes += size_of(&changes);
+        self.upserts.extend(changes.upserts);
+        self.removals.extend(changes.removals.iter().map(ToString::to_string));
+        self.complete.extend(changes.complete.then(|| u32::try_from(bucket).unwrap_or(u32::MAX)));
     }
 
     /// Returns the resources as they are sent.
     pub(super) fn wire_resources(&self) -> Vec<WireResource> {
-        let encode = |resource: &Arc<VersionedResource>| WireResource {
-            key: resource.key.to_string(),
-            version: resource.version,
-            body: resource.json.clone(),
-        };
-        self.encoded.iter().cloned().chain(self.upserts.iter().map(encode)).collect()
+        self.encoded.iter().chain(&self.upserts).cloned().collect()
     }
 }
 
-/// Returns the approximate size of a difference, in bytes.
-pub(super) fn size_of(difference: &Difference) -> usize {
-    let upserts: usize = difference.upserts.iter().map(|resource| resource.key.len() + resource.json.len()).sum();
-    upserts + difference.removals.iter().map(|key| key.len()).sum::<usize>()
+/// Returns the approximate size of changes, in bytes.
+pub(super) fn size_of(changes: &Changes) -> usize {
+    let upserts: usize = changes.upserts.iter().map(|resource| resource.key.len() + resource.body.len()).sum();
+    upserts + changes.removals.iter().map(|key| key.len()).sum::<usize>()
 }

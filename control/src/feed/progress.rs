@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     clients::Role,
-    reconciler::snapshot_cache::{Bucket, ClientKind, Difference, Snapshot},
+    reconciler::snapshot_cache::{Bucket, Changes, ClientKind, Snapshot},
 };
 
 /// The approximate maximum of resources in one message, in bytes. Each stream keeps a buffer of about this size.
@@ -190,29 +190,29 @@ impl Progress {
         }
         versions.continue_with(next_bucket, snapshot.version);
         for (index, bucket) in snapshot.buckets().iter().enumerate().skip(next_bucket) {
-            let difference = self.difference(index, bucket);
-            if difference.is_empty() {
+            let changes = self.changes(index, bucket);
+            if changes.is_empty() {
                 continue;
             }
-            if !part.is_empty() && part.bytes + size_of(&difference) > MAX_MESSAGE_BYTES {
+            if !part.is_empty() && part.bytes + size_of(&changes) > MAX_MESSAGE_BYTES {
                 part.last = false;
                 self.pass = Some(Pass { versions, next_bucket: index });
                 return Some(part);
             }
-            part.add(index, difference);
+            part.add(index, changes);
         }
         self.known = Known::Versions(versions);
         Some(part)
     }
 
     /// Returns what the client lacks of a bucket.
-    fn difference(&self, index: usize, bucket: &Bucket) -> Difference {
+    fn changes(&self, index: usize, bucket: &Bucket) -> Changes {
         match &self.known {
             Known::Versions(known) => bucket.changes_for(known.of(index), self.kind),
             Known::Digests(known) => match known.get(index).copied().unwrap_or(UNKNOWN) {
-                known if known == bucket.digest_for(self.kind) => Difference::default(),
+                known if known == bucket.digest_for(self.kind) => Changes::default(),
                 // The client has nothing in this bucket that it could have to remove.
-                0 => Difference { complete: false, ..bucket.whole_for(self.kind) },
+                0 => Changes { complete: false, ..bucket.whole_for(self.kind) },
                 _ => bucket.whole_for(self.kind),
             },
         }
@@ -225,7 +225,7 @@ impl Progress {
             match change {
                 Change::Upsert(resource) => {
                     part.bytes += resource.json.len();
-                    part.upserts.push(resource);
+                    part.upserts.push(resource.to_wire());
                 }
                 Change::Removal(key) => {
                     part.bytes += key.len();
@@ -248,7 +248,7 @@ impl Progress {
             }
             self.scoped.mark_sent(&resource);
             part.bytes += resource.json.len();
-            part.upserts.push(resource);
+            part.upserts.push(resource.to_wire());
         }
         part.removals.extend(self.scoped.take_removals(snapshot));
         true
@@ -257,11 +257,11 @@ impl Progress {
     /// Adds the resources outside the buckets that have changed.
     fn add_own(&mut self, snapshot: &Snapshot, part: &mut Part) {
         for (key, known) in &mut self.own {
-            let resource = snapshot.get(key).cloned();
-            let version = Some(resource.as_ref().map_or(0, |resource| resource.version));
+            let resource = snapshot.get(key);
+            let version = Some(resource.map_or(0, |resource| resource.version));
             if std::mem::replace(known, version) != version {
                 part.removals.extend(resource.is_none().then(|| key.clone()));
-                part.upserts.extend(resource);
+                part.upserts.extend(resource.map(|resource| resource.to_wire()));
             }
         }
     }

@@ -17,7 +17,7 @@ use isthmus_mesh::{
     persistent_map::PersistentMap,
 };
 
-use crate::reconciler::snapshot_cache::{Snapshot, VersionedResource};
+use crate::reconciler::snapshot_cache::{Snapshot, StoredResource, VersionedResource};
 
 /// The most subscriptions of one stream. Further ones are ignored.
 const MAX_SUBSCRIPTIONS: usize = 4096;
@@ -36,7 +36,7 @@ pub(super) struct Scoped {
     /// The versions that it has.
     known: BTreeMap<String, u64>,
     /// The resources for which `due` and `gone` are complete. `None`: all keys have to be looked at.
-    compared: Option<PersistentMap<Arc<str>, Arc<VersionedResource>>>,
+    compared: Option<PersistentMap<Arc<str>, Arc<StoredResource>>>,
     /// The keys of which it may have another version than it should.
     due: BTreeSet<String>,
     /// The keys that it has and does not get any more.

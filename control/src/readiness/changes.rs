@@ -48,7 +48,7 @@ pub(super) fn between(old: &RehearsalInputs, new: &RehearsalInputs) -> Option<Ch
     }
     let mut services = BTreeSet::new();
     let mut has_other_pods = false;
-    for (key, _) in new.resources.changes_since(&old.resources, is_equivalent) {
+    for (key, _) in new.resources.slot_changes_since(&old.resources, is_equivalent) {
         let service = KINDS_OF_ONE_SERVICE.iter().find_map(|kind| key.strip_prefix(kind)?.parse::<ServiceName>().ok());
         match service {
             Some(service) => drop(services.insert(service)),

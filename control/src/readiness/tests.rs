@@ -54,6 +54,14 @@ fn a_healthy_mesh_has_no_findings_and_neither_asks_nor_judges_at_rest() {
 }
 
 #[test]
+fn a_rehearsal_leaves_the_imports_that_nobody_calls_packed() {
+    let mut fleet = shop();
+    fleet.cluster("north").serve("idle");
+    fleet.run();
+    assert!(fleet.cluster("east").keeps_packed("idle"));
+}
+
+#[test]
 fn a_denial_by_the_standby_is_found_and_ends_with_its_repair() {
     let mut fleet = shop();
     fleet.run();

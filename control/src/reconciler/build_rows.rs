@@ -1,12 +1,13 @@
 //! Builds the rows of `/api/*` from the configuration in force.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use isthmus_api::internal::WholeFailoverRow;
 use isthmus_mesh::{
     mcs::PortProtocol,
     model::{ClusterHealth, Endpoint, Endpoints, Group, RemoteCluster, Resource, Service},
     name::ClusterName,
+    persistent_map::internal::Slot,
     selector::RELEASE,
 };
 
@@ -30,17 +31,23 @@ impl Reconciler {
             ..Rows::default()
         };
         for table in large {
-            let services = self.compiled.services();
             match table {
-                LargeTable::Services => rows.services = services.map(|service| self.service_row(service)).collect(),
+                LargeTable::Services => rows.services = self.of_services(|service| Some(self.service_row(service))),
                 LargeTable::Endpoints(only) => rows.endpoints = self.endpoint_table(only.as_deref()),
-                LargeTable::Dns => {
-                    rows.dns = services.filter(|one| one.clusterset).map(|one| self.dns_row(one)).collect()
-                }
+                LargeTable::Dns => rows.dns = self.of_services(|one| one.clusterset.then(|| self.dns_row(one))),
                 LargeTable::Failover => rows.failover = self.failover_rows(now),
             }
         }
         rows
+    }
+
+    /// Makes a row of each service. Like the other tables, it leaves the packed resources of imports packed.
+    fn of_services<Row>(&self, row: impl Fn(&Service) -> Option<Row>) -> Vec<Row> {
+        let of_resource = |resource: &Arc<Resource>| match &**resource {
+            Resource::Service(service) => row(service),
+            _ => None,
+        };
+        self.compiled.resources.slots_with_prefix("service/").filter_map(|(_, slot)| slot.read(of_resource)).collect()
     }
 
     /// Returns the rows of `/api/failover`.
@@ -58,12 +65,10 @@ impl Reconciler {
     fn endpoint_table(&self, only: Option<&str>) -> Vec<EndpointRow> {
         const PREFIX: &str = "endpoints/";
         let regions = self.remote_clusters().map(|cluster| (&cluster.name, cluster.region.as_str())).collect();
-        let all = self.compiled.resources.with_prefix(PREFIX);
+        let all = self.compiled.resources.slots_with_prefix(PREFIX);
         let wanted = all.filter(|(key, _)| only.is_none() || key.strip_prefix(PREFIX) == only);
-        wanted
-            .filter_map(|(_, resource)| as_endpoints(resource))
-            .flat_map(|all| self.endpoint_rows(all, &regions))
-            .collect()
+        let rows = |resource: &Arc<Resource>| Some(self.endpoint_rows(as_endpoints(resource)?, &regions));
+        wanted.filter_map(|(_, slot)| slot.read(rows)).flatten().collect()
     }
 
     fn remote_clusters(&self) -> impl Iterator<Item = &RemoteCluster> {
@@ -125,20 +130,17 @@ impl Reconciler {
         }
     }
 
-    fn endpoints_of(&self, service: &Service) -> Option<&Endpoints> {
-        let key = format!("endpoints/{}", service.name);
-        self.snapshot_cache.snapshot().get(&key).and_then(|entry| as_endpoints(&entry.resource))
-    }
-
     fn service_row(&self, service: &Service) -> ServiceRow {
-        let endpoints = self.endpoints_of(service);
+        let endpoints = self.snapshot_cache.snapshot().slot(&format!("endpoints/{}", service.name)).map(Slot::to_value);
+        let endpoints = endpoints.as_deref().and_then(as_endpoints);
         let local = endpoints.map_or(0, |endpoints| endpoints.local.iter().filter(|one| one.state.is_usable()).count());
         let remote = endpoints.map(|endpoints| {
             let usable = |groups: &Vec<Group>| groups.iter().map(|group| group.usable).sum();
             endpoints.remote.iter().map(|(cluster, groups)| (cluster.to_string(), usable(groups))).collect()
         });
         let tcp_ports = service.ports.iter().map(|port| format!("{}/{}", port.port, json_name(&port.protocol)));
-        let imported = self.compiled.imports.get(&service.name).into_iter().flat_map(|import| import.carried_ports());
+        let import = self.compiled.imports.slot(&service.name).map(Slot::to_value);
+        let imported = import.iter().flat_map(|import| import.carried_ports());
         let udp_ports = imported.filter(|port| port.protocol == PortProtocol::Udp);
         ServiceRow {
             service: service.name.to_string(),

@@ -61,15 +61,15 @@ pub struct Compiled {
     pub stale_after: Option<Duration>,
 }
 
-impl Compiled {
-    /// Returns the services among the resources.
-    pub fn services(&self) -> impl Iterator<Item = &Service> {
-        self.resources.with_prefix("service/").filter_map(|(_, resource)| match resource.as_ref() {
-            Resource::Service(service) => Some(service),
-            _ => None,
-        })
+/// Returns a service unless it is only imported. The resources of such a service are packed, and stay so.
+pub(crate) fn local_service<'a>(resources: &'a Resources, name: &ServiceName) -> Option<&'a Service> {
+    match &**resources.slot(format!("service/{name}").as_str())?.as_plain()? {
+        Resource::Service(service) => Some(service),
+        _ => None,
     }
+}
 
+impl Compiled {
     /// Returns true if a service without an address can get that of a service that is gone.
     #[must_use]
     pub fn is_address_due(&self, unix_ms: u64) -> bool {

@@ -19,7 +19,7 @@ use isthmus_mesh::{
     statement::{Consumers, export_key},
 };
 
-use super::Reconciler;
+use super::{Reconciler, compiler::local_service};
 use crate::{call_memory::RememberedCalls, remote_clusters::RemoteClusters};
 
 /// The services behind the public hosts that other clusters have too, each with the clusters in which its host leads to it.
@@ -64,18 +64,23 @@ impl RehearsalInputs {
 
     /// Returns the services that may fail over: the local exports, and those behind shared public hosts.
     pub(crate) fn rehearsed(&self) -> impl Iterator<Item = &ServiceName> {
-        self.resources.with_prefix("service/").filter_map(|(_, resource)| match &**resource {
-            Resource::Service(service) if service.exported.is_some() || self.backends.contains_key(&service.name) => {
-                Some(&service.name)
-            }
+        // A packed service is only imported.
+        let local = self.resources.slots_with_prefix("service/").filter_map(|(_, slot)| slot.as_plain());
+        let exported = local.filter_map(|resource| match &**resource {
+            Resource::Service(service) if service.exported.is_some() => Some(&service.name),
             _ => None,
-        })
+        });
+        let backends = self.backends.keys().filter(|name| self.is_known(name) && self.consumers(name).is_none());
+        exported.chain(backends)
     }
 
     /// Returns true if [`Self::rehearsed`] has a service.
     pub(crate) fn is_rehearsed(&self, service: &ServiceName) -> bool {
-        let is_known = || matches!(self.resource(&format!("service/{service}")), Some(Resource::Service(_)));
-        self.consumers(service).is_some() || self.backends.contains_key(service) && is_known()
+        self.consumers(service).is_some() || self.backends.contains_key(service) && self.is_known(service)
+    }
+
+    fn is_known(&self, service: &ServiceName) -> bool {
+        self.resources.contains_key(format!("service/{service}").as_str())
     }
 
     /// Returns the other clusters that may stand in for a service, or for which this cluster may: those that export it,
@@ -86,8 +91,7 @@ impl RehearsalInputs {
 
     /// Returns the clusters to which the local cluster exports a service.
     pub(crate) fn consumers(&self, service: &ServiceName) -> Option<&Consumers> {
-        let Resource::Service(service) = self.resource(&format!("service/{service}"))? else { return None };
-        service.exported.as_ref()
+        local_service(&self.resources, service)?.exported.as_ref()
     }
 
     /// Returns the other clusters that export a service, to whomever.

@@ -5,6 +5,7 @@ mod bucket;
 mod further;
 mod limit;
 mod snapshot;
+mod stored;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,19 +16,20 @@ use bytes::Bytes;
 use isthmus_config::compile::Resources;
 use isthmus_mesh::{
     changed_keys::is_same,
-    model::{Drained, Endpoints, Resource, internal::InboundPools},
+    model::{Drained, Resource, internal::InboundPools},
+    persistent_map::internal::Slot,
 };
-use isthmus_wire::buckets;
+use isthmus_wire::feed::Resource as WireResource;
 
-pub(crate) use self::bucket::ClientKind;
 #[doc(hidden)]
 #[allow(deprecated)]
-pub use self::bucket::compat::Audience;
+pub use self::bucket::compat::{Audience, Difference};
 use self::limit::Limit;
 pub(super) use self::limit::MAX_RESOURCES;
-pub use self::{
-    bucket::{Bucket, Difference},
-    snapshot::Snapshot,
+pub use self::{bucket::Bucket, snapshot::Snapshot};
+pub(crate) use self::{
+    bucket::{Changes, ClientKind},
+    stored::StoredResource,
 };
 
 /// A resource with its versions and encoding.
@@ -43,6 +45,13 @@ pub struct VersionedResource {
     pub resource: Arc<Resource>,
     /// The resource in JSON. All streams share it.
     pub json: Bytes,
+}
+
+impl VersionedResource {
+    /// Returns the resource as it is sent.
+    pub(crate) fn to_wire(&self) -> WireResource {
+        WireResource { key: self.key.to_string(), version: self.version, body: self.json.clone() }
+    }
 }
 
 /// Holds the current snapshot and assigns the versions.
@@ -109,23 +118,21 @@ impl SnapshotCache {
         self.limit.apply(&mut inputs.compiled, &mut inputs.decisions);
         let known = self.inputs.clone();
         let changes =
-            inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.changes_since(old, is_same));
-        let mut upserts = BTreeMap::new();
+            inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.slot_changes_since(old, is_same));
+        let mut upserts = vec![];
         let mut removals = vec![];
         for (key, resource) in changes {
             // The scopes say which namespace gets a pool.
             self.has_new_pools |= key.starts_with("sidecar/");
             match resource {
-                Some(resource) => {
-                    upserts.insert(key, (self.encode(key, resource)?, encode_for_gateways(resource)?));
-                }
+                Some(resource) => upserts.push(self.encode(key, resource)?),
                 None => removals.push(key),
             }
         }
         let mut count = (upserts.len() + removals.len()) as u64;
         self.snapshot.version += u64::from(count > 0);
         removals.into_iter().for_each(|key| self.snapshot.remove(key));
-        upserts.into_values().for_each(|(resource, for_gateways)| self.snapshot.insert(resource, for_gateways));
+        upserts.into_iter().for_each(|resource| self.snapshot.insert(resource));
         self.inputs = inputs;
         if std::mem::take(&mut self.has_new_pools) {
             count += self.set_further(&self.pools_by_namespace())?;
@@ -135,45 +142,22 @@ impl SnapshotCache {
 
     /// Replaces the resource that tells proxies of drains. Returns the number of resources that changed.
     pub(crate) fn set_drained(&mut self, drained: Drained) -> Result<u64, serde_json::Error> {
-        let resource = (drained != Drained::default()).then(|| Arc::new(Resource::Drained(drained)));
+        let resource = (drained != Drained::default()).then(|| Slot::plain(Arc::new(Resource::Drained(drained))));
         let next = resource.map(|resource| self.encode(&Drained::KEY.into(), &resource)).transpose()?;
-        if next.as_ref().map(|next| next.version) == self.snapshot.get(Drained::KEY).map(|known| known.version) {
+        if next.as_ref().map(StoredResource::version) == self.snapshot.get(Drained::KEY).map(|known| known.version) {
             return Ok(0);
         }
         self.snapshot.version += 1;
         match next {
-            Some(next) => self.snapshot.insert(next, None),
+            Some(next) => self.snapshot.insert(next),
             None => self.snapshot.remove(Drained::KEY),
         }
         Ok(1)
     }
 
     /// Encodes a resource for the next version of the snapshot.
-    fn encode(&self, key: &Arc<str>, resource: &Arc<Resource>) -> Result<Arc<VersionedResource>, serde_json::Error> {
-        let json = encode_exactly(resource)?;
-        Ok(Arc::new(VersionedResource {
-            key: Arc::clone(key),
-            changed_at: self.snapshot.version + 1,
-            version: buckets::content_version(&json),
-            resource: Arc::clone(resource),
-            json,
-        }))
-    }
-}
-
-/// Returns JSON without spare capacity, of which the encoder leaves up to half.
-fn encode_exactly(resource: &Resource) -> Result<Bytes, serde_json::Error> {
-    Ok(Bytes::copy_from_slice(&serde_json::to_vec(resource)?))
-}
-
-/// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
-fn encode_for_gateways(resource: &Resource) -> Result<Option<Bytes>, serde_json::Error> {
-    match resource {
-        Resource::Endpoints(Endpoints { service, local, remote }) if !remote.is_empty() => {
-            let own = Endpoints { service: service.clone(), local: local.clone(), remote: Default::default() };
-            encode_exactly(&Resource::Endpoints(own)).map(Some)
-        }
-        _ => Ok(None),
+    fn encode(&self, key: &Arc<str>, resource: &Slot<Arc<Resource>>) -> Result<StoredResource, serde_json::Error> {
+        StoredResource::new(key, resource, self.snapshot.version + 1)
     }
 }
 

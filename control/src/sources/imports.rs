@@ -18,7 +18,7 @@ pub(super) async fn follow(
         let latest = latest.filter(|latest| !latest.partial).map(|latest| latest.imports.clone());
         sender.send_if_modified(|published| {
             let is_changed = match (&latest, &*published) {
-                (Some(latest), Some(published)) => latest.changes_since(published, Arc::ptr_eq).next().is_some(),
+                (Some(latest), Some(published)) => latest.slot_changes_since(published, Arc::ptr_eq).next().is_some(),
                 _ => latest.is_some() != published.is_some(),
             };
             *published = latest;

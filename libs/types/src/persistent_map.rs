@@ -3,6 +3,8 @@
 //! the version that it has handled, and find what is new at the cost of the change.
 
 mod diff;
+#[doc(hidden)]
+pub mod internal;
 
 use std::{
     borrow::Borrow,
@@ -11,11 +13,13 @@ use std::{
     sync::Arc,
 };
 
+use self::internal::Slot;
+
 /// The most entries of a chunk.
 const MAX_CHUNK: usize = 64;
 
 /// Entries in order; never none.
-type Chunk<K, V> = Arc<Vec<(K, V)>>;
+type Chunk<K, V> = Arc<Vec<(K, Slot<V>)>>;
 
 /// A sorted map that is cheap to clone and to compare with its clones.
 #[derive(Clone)]
@@ -39,12 +43,12 @@ impl<K, V> PersistentMap<K, V> {
 
     /// Returns the entries in the order of their keys.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> + Clone {
-        self.iter_from(0, 0)
+        self.slots().map(|(key, slot)| (key, slot.get()))
     }
 
     /// Returns the keys in order.
     pub fn keys(&self) -> impl Iterator<Item = &K> + Clone {
-        self.iter().map(|(key, _)| key)
+        self.slots().map(|(key, _)| key)
     }
 
     /// Returns the values in the order of their keys.
@@ -57,8 +61,7 @@ impl<K, V> PersistentMap<K, V> {
     where
         K: Ord,
     {
-        let (chunk, Ok(index) | Err(index)) = self.search(&keys.start);
-        self.iter_from(chunk, index)
+        self.slots_from(&keys.start).map(|(key, slot)| (key, slot.get()))
     }
 
     /// Returns the entries whose keys begin with a text.
@@ -66,8 +69,7 @@ impl<K, V> PersistentMap<K, V> {
     where
         K: Borrow<str>,
     {
-        let (chunk, Ok(index) | Err(index)) = self.search(prefix);
-        self.iter_from(chunk, index).take_while(move |(key, _)| K::borrow(key).starts_with(prefix))
+        self.slots_with_prefix(prefix).map(|(key, slot)| (key, slot.get()))
     }
 
     /// Returns the value of a key.
@@ -75,8 +77,7 @@ impl<K, V> PersistentMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, index) = self.search(key);
-        self.chunks.get(chunk)?.get(index.ok()?).map(|(_, value)| value)
+        self.slot(key).map(Slot::get)
     }
 
     /// Returns true if a key has a value.
@@ -84,11 +85,7 @@ impl<K, V> PersistentMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.get(key).is_some()
-    }
-
-    fn iter_from(&self, chunk: usize, index: usize) -> impl Iterator<Item = (&K, &V)> + Clone {
-        self.chunks.iter().skip(chunk).flat_map(|chunk| chunk.iter()).skip(index).map(|(key, value)| (key, value))
+        self.slot(key).is_some()
     }
 
     /// Returns the chunk of a key, and where in it the key is or belongs.
@@ -96,7 +93,7 @@ impl<K, V> PersistentMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let compare = |(other, _): &(K, V)| other.borrow().cmp(key);
+        let compare = |(other, _): &(K, Slot<V>)| other.borrow().cmp(key);
         let after = self.chunks.partition_point(|chunk| chunk.first().is_some_and(|first| compare(first).is_le()));
         let chunk = after.saturating_sub(1);
         (chunk, self.chunks.get(chunk).map_or(Err(0), |entries| entries.binary_search_by(compare)))
@@ -106,6 +103,10 @@ impl<K, V> PersistentMap<K, V> {
 impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
     /// Sets the value of a key. Returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.insert_slot(key, Slot::plain(value)).map(Slot::into_value)
+    }
+
+    fn insert_slot(&mut self, key: K, slot: Slot<V>) -> Option<Slot<V>> {
         let (chunk, index) = self.search(&key);
         let chunks = Arc::make_mut(&mut self.chunks);
         if chunks.is_empty() {
@@ -113,8 +114,8 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         }
         let entries = Arc::make_mut(chunks.get_mut(chunk)?);
         match index {
-            Ok(index) => return Some(std::mem::replace(&mut entries.get_mut(index)?.1, value)),
-            Err(index) => entries.insert(index, (key, value)),
+            Ok(index) => return Some(std::mem::replace(&mut entries.get_mut(index)?.1, slot)),
+            Err(index) => entries.insert(index, (key, slot)),
         }
         self.len += 1;
         if entries.len() >= MAX_CHUNK {
@@ -133,7 +134,7 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
         let (chunk, Ok(index)) = self.search(key) else { return None };
         let chunks = Arc::make_mut(&mut self.chunks);
         let entries = Arc::make_mut(chunks.get_mut(chunk)?);
-        let (_, value) = entries.remove(index);
+        let (_, slot) = entries.remove(index);
         self.len -= 1;
         if entries.is_empty() {
             chunks.remove(chunk);
@@ -143,17 +144,19 @@ impl<K: Ord + Clone, V: Clone> PersistentMap<K, V> {
             Arc::make_mut(previous).append(Arc::make_mut(current));
             chunks.remove(chunk);
         }
-        Some(value)
+        Some(slot.into_value())
     }
 }
 
 impl<K: Ord + Clone, V: PartialEq> PersistentMap<K, Arc<V>> {
     /// Sets or removes the value of a key. An equal value keeps its allocation, so that it does not count as changed.
     pub fn set(&mut self, key: K, value: Option<V>) {
-        match value {
-            Some(value) if self.get(&key).is_some_and(|known| **known == value) => {}
-            Some(value) => drop(self.insert(key, Arc::new(value))),
-            None => drop(self.remove(&key)),
+        let Some(value) = value else { return drop(self.remove(&key)) };
+        match self.slot(&key).filter(|known| known.read(|known| **known == value)) {
+            Some(known) if known.as_plain().is_some() => {}
+            // Earlier versions of the map share the packed value, and lend this same allocation from now on.
+            Some(packed) => drop(self.insert(key, Arc::clone(packed.get()))),
+            None => drop(self.insert(key, Arc::new(value))),
         }
     }
 }
@@ -181,7 +184,7 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for PersistentMap<K, V> {
 
 impl<K: Ord, V: PartialEq> PartialEq for PersistentMap<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        self.len == other.len && self.changes_since(other, V::eq).next().is_none()
+        self.len == other.len && self.slot_changes_since(other, V::eq).next().is_none()
     }
 }
 

@@ -421,7 +421,7 @@ fn an_ingress_gets_only_the_routes_that_changed() {
         cache.replace(resources(1..501)).unwrap();
         let part = client.progress.next_part(cache.snapshot()).unwrap();
         let [sent] = &part.upserts[..] else { panic!("{} resources", part.upserts.len()) };
-        let json = String::from_utf8_lossy(&sent.json);
+        let json = String::from_utf8_lossy(&sent.body);
         assert!(json.contains("site-500.test") && !json.contains("site-0.test"));
         assert!(!json.contains("site-1.test"));
         assert_eq!(part.removals, [site(0).key()]);

@@ -202,6 +202,12 @@ impl Cluster {
         self.compiled = self.compiler.compile_postponing(&inputs, &|_, _| false);
     }
 
+    /// Returns true if the resources of an import take no more memory than their JSON.
+    pub(super) fn keeps_packed(&self, app: &str) -> bool {
+        let slot = |kind| self.compiled.resources.slot(format!("{kind}/shop/{app}").as_str()).unwrap();
+        ["service", "endpoints"].into_iter().all(|kind| slot(kind).is_only_json())
+    }
+
     /// Returns true if it has judged.
     pub(super) fn tick(&mut self, summaries: &Summaries) -> bool {
         let inputs = RehearsalInputs {

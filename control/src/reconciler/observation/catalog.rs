@@ -10,7 +10,7 @@ use isthmus_config::compile::{FailoverByService, ServiceFailover};
 use isthmus_dashboard::summary::{Catalog, Entry, MAX_SERVICES, RouteState, Traffic};
 use isthmus_mesh::{
     internal::fair_share,
-    model::{Drained, Resource},
+    model::Drained,
     name::{ClusterName, ServiceName},
     statement::{Consumers, Content, export_key},
 };
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     clients::{Client, Role},
     failover::DecisionInputs,
-    reconciler::Reconciler,
+    reconciler::{Reconciler, compiler::local_service},
 };
 
 /// The next catalog waits a millisecond for each place in the last one and for each local service, up to this time.
@@ -154,10 +154,7 @@ impl Reconciler {
     fn entry(&self, service: &ServiceName) -> Entry {
         let counts = self.observed.catalog.endpoints.of_service(service);
         let Counts { healthy, total, versions } = counts.cloned().unwrap_or_default();
-        let exported = match self.resource(&format!("service/{service}")) {
-            Some(Resource::Service(service)) => service.exported.as_ref(),
-            _ => None,
-        };
+        let exported = local_service(&self.compiled.resources, service).and_then(|service| service.exported.as_ref());
         // The resource also has the ports that only other clusters export.
         let ports = match self.compiled.contents.get(&export_key(service)).map(AsRef::as_ref) {
             Some(Content::Export(export)) => export.ports.as_slice(),

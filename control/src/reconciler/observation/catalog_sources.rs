@@ -24,7 +24,7 @@ impl CatalogSources {
     pub(super) fn is_equivalent(&self, earlier: &Self) -> bool {
         self.drained_version == earlier.drained_version
             && is_same_snapshot(self.objects.as_ref(), earlier.objects.as_ref())
-            && self.decisions.changes_since(&earlier.decisions, is_same).next().is_none()
+            && self.decisions.slot_changes_since(&earlier.decisions, is_same).next().is_none()
             && (Arc::ptr_eq(&self.compiled, &earlier.compiled) || is_equivalent(&self.compiled, &earlier.compiled))
     }
 }
@@ -43,7 +43,7 @@ fn is_same_snapshot(new: Option<&SourceSnapshot>, old: Option<&SourceSnapshot>) 
 
 fn is_equivalent(new: &Compiled, old: &Compiled) -> bool {
     new.revision == old.revision
-        && new.resources.changes_since(&old.resources, is_same_but_for_round_trip).next().is_none()
+        && new.resources.slot_changes_since(&old.resources, is_same_but_for_round_trip).next().is_none()
         && new.contents == old.contents
         && new.failover_by_service == old.failover_by_service
         && new.diagnostics == old.diagnostics

@@ -11,6 +11,7 @@ use isthmus_dashboard::{clip, summary::Entry};
 use isthmus_mesh::{
     model::{Endpoint, EndpointState, Endpoints, Resource},
     name::{ServiceName, SpiffeId},
+    persistent_map::internal::Slot,
 };
 
 /// The local endpoints of all services.
@@ -46,12 +47,13 @@ impl LocalEndpoints {
     pub(super) fn update(&mut self, resources: &Resources) -> bool {
         let mut has_changed = false;
         let previous = std::mem::replace(&mut self.resources, resources.clone());
-        for (key, resource) in resources.changes_since(&previous, Arc::ptr_eq) {
-            if let Some(Resource::Endpoints(old)) = previous.get(key).map(AsRef::as_ref) {
+        // A packed resource is of a service that is only imported, and has no local endpoints.
+        for (key, slot) in resources.slot_changes_since(&previous, Arc::ptr_eq) {
+            if let Some(Resource::Endpoints(old)) = previous.slot(key).and_then(Slot::as_plain).map(AsRef::as_ref) {
                 has_changed |= !old.local.is_empty();
                 self.remove(old);
             }
-            if let Some(Resource::Endpoints(new)) = resource.map(AsRef::as_ref) {
+            if let Some(Resource::Endpoints(new)) = slot.and_then(Slot::as_plain).map(AsRef::as_ref) {
                 has_changed |= !new.local.is_empty();
                 self.insert(new);
             }

@@ -2,12 +2,11 @@
 
 pub(super) mod compat;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use bytes::Bytes;
-use isthmus_wire::buckets;
+use isthmus_wire::{buckets, feed::Resource as WireResource};
 
-use super::VersionedResource;
+use super::{StoredResource, VersionedResource};
 
 /// Removals that a bucket remembers. A client that missed more gets the whole bucket.
 const MAX_REMOVALS: usize = 32;
@@ -24,55 +23,35 @@ pub struct Bucket {
 
 #[derive(Clone, Debug, Default)]
 struct Content {
-    resources: BTreeMap<Arc<str>, Forms>,
+    /// In the order of their keys. A tree would take several times the memory.
+    resources: Vec<Arc<StoredResource>>,
     /// The last removed keys, each with the snapshot version of its removal, oldest first.
     removals: Vec<(Arc<str>, u64)>,
     /// The snapshot version of the last removal that is no longer in `removals`.
     forgotten: u64,
 }
 
-/// A resource as proxies and as gateways get it. Both are usually the same allocation.
-#[derive(Clone, Debug)]
-struct Forms {
-    whole: Arc<VersionedResource>,
-    for_gateways: Arc<VersionedResource>,
-}
-
-impl Forms {
-    fn new(whole: Arc<VersionedResource>, for_gateways: Option<Bytes>, previous: Option<&Self>) -> Self {
-        let Some(json) = for_gateways else { return Self { for_gateways: Arc::clone(&whole), whole } };
-        let version = buckets::content_version(&json);
-        let unchanged = previous.map(|forms| &forms.for_gateways).filter(|known| known.version == version);
-        let for_gateways = Arc::new(VersionedResource {
-            key: Arc::clone(&whole.key),
-            changed_at: unchanged.unwrap_or(&whole).changed_at,
-            version,
-            resource: Arc::clone(&whole.resource),
-            json,
-        });
-        Self { whole, for_gateways }
-    }
-
-    fn of(&self, clients: ClientKind) -> &Arc<VersionedResource> {
-        if clients == ClientKind::Gateways { &self.for_gateways } else { &self.whole }
+impl Content {
+    /// Returns where a key is or belongs.
+    fn search(&self, key: &str) -> Result<usize, usize> {
+        self.resources.binary_search_by(|resource| (**resource.key()).cmp(key))
     }
 }
 
 /// What a client has to apply so that it has the bucket.
 #[derive(Debug, Default)]
-pub struct Difference {
+pub(crate) struct Changes {
     /// New and changed resources.
-    pub upserts: Vec<Arc<VersionedResource>>,
+    pub(crate) upserts: Vec<WireResource>,
     /// The keys of removed resources.
-    pub removals: Vec<Arc<str>>,
+    pub(crate) removals: Vec<Arc<str>>,
     /// True if `upserts` has all resources of the bucket, so that the client must remove its others.
-    pub complete: bool,
+    pub(crate) complete: bool,
 }
 
-impl Difference {
+impl Changes {
     /// Returns true if the client has the bucket already.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.upserts.is_empty() && self.removals.is_empty() && !self.complete
     }
 }
@@ -114,11 +93,11 @@ impl Bucket {
 
     /// Returns all resources.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.forms_for(ClientKind::Proxies)
+        self.stored().map(StoredResource::versioned)
     }
 
-    fn forms_for(&self, clients: ClientKind) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.content.resources.values().map(move |forms| forms.of(clients))
+    pub(super) fn stored(&self) -> impl Iterator<Item = &StoredResource> {
+        self.content.resources.iter().map(AsRef::as_ref)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -128,47 +107,57 @@ impl Bucket {
     /// Returns a resource.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Arc<VersionedResource>> {
-        self.content.resources.get(key).map(|forms| &forms.whole)
+        self.find(key).map(StoredResource::versioned)
+    }
+
+    pub(super) fn find(&self, key: &str) -> Option<&StoredResource> {
+        self.content.resources.get(self.content.search(key).ok()?).map(AsRef::as_ref)
     }
 
     /// Returns the whole bucket for these clients.
-    pub(crate) fn whole_for(&self, clients: ClientKind) -> Difference {
-        let upserts = self.forms_for(clients).filter(|resource| clients.gets(&resource.key)).cloned().collect();
-        Difference { upserts, removals: vec![], complete: true }
+    pub(crate) fn whole_for(&self, clients: ClientKind) -> Changes {
+        let upserts = self.stored().filter(|one| clients.gets(one.key())).map(|one| one.to_wire(clients)).collect();
+        Changes { upserts, removals: vec![], complete: true }
     }
 
     /// Returns what has changed after a snapshot version, or the whole bucket if that is no longer known.
-    pub(crate) fn changes_for(&self, version: u64, clients: ClientKind) -> Difference {
+    pub(crate) fn changes_for(&self, version: u64, clients: ClientKind) -> Changes {
         if self.changed_at <= version {
-            return Difference::default();
+            return Changes::default();
         }
         if version < self.content.forgotten {
             return self.whole_for(clients);
         }
-        let changed =
-            self.forms_for(clients).filter(|resource| resource.changed_at > version && clients.gets(&resource.key));
+        let changed = self.stored().filter(|one| one.encoding(clients).changed_at > version && clients.gets(one.key()));
         let removed = self.content.removals.iter().filter(|(key, at)| *at > version && clients.gets(key));
-        Difference {
-            upserts: changed.cloned().collect(),
+        Changes {
+            upserts: changed.map(|one| one.to_wire(clients)).collect(),
             removals: removed.map(|(key, _)| Arc::clone(key)).collect(),
             complete: false,
         }
     }
 
-    pub(super) fn insert(&mut self, resource: Arc<VersionedResource>, for_gateways: Option<Bytes>) {
-        self.changed_at = resource.changed_at;
+    pub(super) fn insert(&mut self, mut resource: StoredResource) {
+        self.changed_at = resource.encoding(ClientKind::Proxies).changed_at;
         let content = Arc::make_mut(&mut self.content);
-        content.removals.retain(|(key, _)| *key != resource.key);
-        let key = Arc::clone(&resource.key);
-        let forms = Forms::new(resource, for_gateways, content.resources.get(&key));
-        let replaced = content.resources.insert(Arc::clone(&key), forms.clone());
-        self.update_digests(&key, replaced.as_ref(), Some(&forms));
+        content.removals.retain(|(key, _)| key != resource.key());
+        let (index, replaced) = match content.search(resource.key()) {
+            Ok(index) => (index, Some(content.resources.remove(index))),
+            Err(index) => (index, None),
+        };
+        if let Some(replaced) = &replaced {
+            resource.succeed(replaced);
+        }
+        let resource = Arc::new(resource);
+        content.resources.insert(index, Arc::clone(&resource));
+        self.update_digests(resource.key(), replaced.as_deref(), Some(&resource));
     }
 
     pub(super) fn remove(&mut self, key: &str, at: u64) {
+        let Ok(index) = self.content.search(key) else { return };
         let content = Arc::make_mut(&mut self.content);
-        let Some(removed) = content.resources.remove(key) else { return };
-        content.removals.push((Arc::clone(&removed.whole.key), at));
+        let removed = content.resources.remove(index);
+        content.removals.push((Arc::clone(removed.key()), at));
         if content.removals.len() > MAX_REMOVALS {
             content.forgotten = content.removals.remove(0).1;
         }
@@ -176,10 +165,10 @@ impl Bucket {
         self.update_digests(key, Some(&removed), None);
     }
 
-    fn update_digests(&mut self, key: &str, old: Option<&Forms>, new: Option<&Forms>) {
+    fn update_digests(&mut self, key: &str, old: Option<&StoredResource>, new: Option<&StoredResource>) {
         for (digest, clients) in self.digests.iter_mut().zip(ClientKind::ALL) {
             if clients.gets(key) {
-                let digest_of = |forms: &Forms| buckets::digest_of(key, forms.of(clients).version);
+                let digest_of = |resource: &StoredResource| buckets::digest_of(key, resource.encoding(clients).version);
                 *digest = digest.wrapping_add(new.map_or(0, digest_of)).wrapping_sub(old.map_or(0, digest_of));
             }
         }
@@ -197,15 +186,11 @@ mod tests {
         cache.replace(vec![cluster("a", 0)]).unwrap();
         let mut bucket =
             cache.snapshot().buckets().iter().find(|bucket| bucket.get("cluster/a").is_some()).unwrap().clone();
-        let resource = bucket.get("cluster/a").unwrap().clone();
+        let resource = bucket.find("cluster/a").unwrap().slot().clone();
         let before = bucket.digest_for(ClientKind::Proxies);
         for at in 2..100 {
             let key: Arc<str> = format!("service/a/s{at}").into();
-            let (resource, json) = (resource.resource.clone(), resource.json.clone());
-            bucket.insert(
-                Arc::new(VersionedResource { key: key.clone(), changed_at: at, version: at, resource, json }),
-                None,
-            );
+            bucket.insert(StoredResource::new(&key, &resource, at).unwrap());
             bucket.remove(&key, at);
         }
         assert_eq!(bucket.digest_for(ClientKind::Proxies), before);

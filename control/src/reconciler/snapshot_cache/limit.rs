@@ -74,7 +74,10 @@ impl Limit {
     }
 
     fn divide(&mut self, inputs: &[Resources; 2]) {
-        let claims = claims(inputs);
+        // These copies go with the division, whereas a lent resource would stay unpacked.
+        let resources: Vec<_> =
+            inputs.iter().flat_map(Resources::slots).map(|(key, slot)| (key, slot.to_value())).collect();
+        let claims = claims(&resources);
         let admitted = fair_share::admit(claims.iter().map(|claim| (claim.namespace, 1)), self.max);
         // A host that several namespaces define stays while any of them has room for it.
         let kept: BTreeSet<_> = claims.iter().zip(admitted).filter_map(|(one, fits)| fits.then_some(one.key)).collect();
@@ -93,26 +96,25 @@ impl Limit {
 /// Returns true if only such resources have changed as belong to the same namespace in each version. Endpoints change all
 /// the time, and a division looks at every resource.
 fn has_same_claims(new: &Resources, old: &Resources) -> bool {
-    new.changes_since(old, is_same).all(|(key, resource)| {
+    new.slot_changes_since(old, is_same).all(|(key, slot)| {
         let has_fixed_owner =
             |one: &Arc<Resource>| !matches!(**one, Resource::ExternalService(_) | Resource::CallerRouting(_));
-        old.contains_key(key) && resource.is_some_and(has_fixed_owner)
+        old.contains_key(key) && slot.is_some_and(|slot| slot.read(has_fixed_owner))
     })
 }
 
 /// Returns the claims in the order of their importance.
-fn claims(inputs: &[Resources; 2]) -> Vec<Claim<'_>> {
-    let all = || inputs.iter().flat_map(|resources| resources.iter());
+fn claims<'a>(resources: &'a [(&Arc<str>, Arc<Resource>)]) -> Vec<Claim<'a>> {
     // The name of an external service is derived from its host, and says nothing of who has defined it.
     let mut definers = HashMap::<&ServiceName, BTreeSet<&str>>::new();
-    for (_, resource) in all() {
+    for (_, resource) in resources {
         if let Resource::ExternalService(external) = &**resource {
             let definitions = external.definitions.iter().chain(&external.routed);
             definers.insert(&external.service.name, definitions.map(|one| one.namespace.as_str()).collect());
         }
     }
     let mut claims = vec![];
-    for (key, resource) in all() {
+    for (key, resource) in resources {
         let (rank, service) = of_service(resource).unzip();
         let claim = |namespace| Claim { rank: rank.unwrap_or(Rank::Other), service, key, namespace };
         match (author(resource), service.and_then(|name| definers.get(name))) {

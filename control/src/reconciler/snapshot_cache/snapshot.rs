@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use isthmus_mesh::{
     feed::internal::further::{self, FurtherKind},
-    persistent_map::PersistentMap,
+    model::Resource,
+    persistent_map::{PersistentMap, internal::Slot},
 };
 use isthmus_wire::{buckets, feed::Resource as WireResource};
 
-use super::{Bucket, VersionedResource};
+use super::{Bucket, StoredResource, VersionedResource};
 
 /// All resources in force. A clone shares all of them, and a change copies only the bucket that it concerns.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub struct Snapshot {
     pub partial: bool,
     buckets: Vec<Bucket>,
     /// The resources that only some proxies get, such as nodes, by key.
-    unbucketed: PersistentMap<Arc<str>, Arc<VersionedResource>>,
+    unbucketed: PersistentMap<Arc<str>, Arc<StoredResource>>,
     /// The resources of further kinds as they are sent, by key.
     pub(super) further: PersistentMap<Arc<str>, WireResource>,
 }
@@ -47,20 +47,29 @@ impl Snapshot {
     /// Returns a resource.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Arc<VersionedResource>> {
+        self.find(key).map(StoredResource::versioned)
+    }
+
+    /// Returns a resource without unpacking it.
+    pub(crate) fn slot(&self, key: &str) -> Option<&Slot<Arc<Resource>>> {
+        self.find(key).map(StoredResource::slot)
+    }
+
+    fn find(&self, key: &str) -> Option<&StoredResource> {
         match buckets::bucket_of(key) {
-            Some(index) => self.buckets.get(index)?.get(key),
-            None => self.unbucketed.get(key),
+            Some(index) => self.buckets.get(index)?.find(key),
+            None => self.unbucketed.get(key).map(AsRef::as_ref),
         }
     }
 
     /// Returns the resources outside the buckets.
-    pub(crate) fn unbucketed(&self) -> &PersistentMap<Arc<str>, Arc<VersionedResource>> {
+    pub(crate) fn unbucketed(&self) -> &PersistentMap<Arc<str>, Arc<StoredResource>> {
         &self.unbucketed
     }
 
     /// Returns the resources outside the buckets whose keys begin with `prefix`.
     pub fn unbucketed_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<VersionedResource>> {
-        self.unbucketed.with_prefix(prefix).map(|(_, resource)| resource)
+        self.unbucketed.with_prefix(prefix).map(|(_, resource)| resource.versioned())
     }
 
     /// Returns the resources of further kinds. [`Self::resources`] and [`Self::len`] leave them out.
@@ -75,7 +84,12 @@ impl Snapshot {
 
     /// Returns all resources, in no particular order.
     pub fn resources(&self) -> impl Iterator<Item = &Arc<VersionedResource>> {
-        self.buckets.iter().flat_map(Bucket::resources).chain(self.unbucketed.values())
+        self.stored().map(StoredResource::versioned)
+    }
+
+    /// Returns the same without unpacking them.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &StoredResource> {
+        self.buckets.iter().flat_map(Bucket::stored).chain(self.unbucketed.values().map(AsRef::as_ref))
     }
 
     /// Returns the number of resources.
@@ -90,10 +104,10 @@ impl Snapshot {
         self.len() == 0
     }
 
-    pub(super) fn insert(&mut self, resource: Arc<VersionedResource>, for_gateways: Option<Bytes>) {
-        match buckets::bucket_of(&resource.key).and_then(|index| self.buckets.get_mut(index)) {
-            Some(bucket) => bucket.insert(resource, for_gateways),
-            None => drop(self.unbucketed.insert(Arc::clone(&resource.key), resource)),
+    pub(super) fn insert(&mut self, resource: StoredResource) {
+        match buckets::bucket_of(resource.key()).and_then(|index| self.buckets.get_mut(index)) {
+            Some(bucket) => bucket.insert(resource),
+            None => drop(self.unbucketed.insert(Arc::clone(resource.key()), Arc::new(resource))),
         }
     }
 

@@ -18,7 +18,8 @@ use isthmus_mesh::{
 };
 
 use super::{
-    AcceptedLosses, Compiled, Files, Finding, Inputs, LocalCluster, WorkloadSet, check, cluster_proxy, compiled,
+    AcceptedLosses, Compiled, Files, Finding, Inputs, LocalCluster, ServiceImport, WorkloadSet, check, cluster_proxy,
+    compiled,
     context::Context,
     draft::workload_entries::WorkloadEntries,
     finding_list::{FindingList, Origin},
@@ -313,8 +314,9 @@ impl Compilation {
     /// Returns false if a first request may need one particular cluster: for a subset, a part, a pod, a port or a locality.
     fn has_interchangeable_clusters(&self, name: &ServiceName) -> bool {
         let Compiled { imports, failover, rollouts, .. } = &self.compiled;
+        let is_uniform = |import: &Arc<ServiceImport>| !import.properties.headless && import.conflicts.is_empty();
         self.services.get(name).is_some_and(|one| one.endpoint_labels.is_empty() && one.remote_splits.is_empty())
-            && imports.get(name).is_some_and(|import| !import.properties.headless && import.conflicts.is_empty())
+            && imports.slot(name).is_some_and(|import| import.read(is_uniform))
             && failover.get(name).is_some_and(|failover| failover.locality.is_none())
             && !rollouts.contains_key(name)
     }

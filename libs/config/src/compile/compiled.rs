@@ -15,6 +15,7 @@ use isthmus_mesh::{
 use super::{AddressIndexes, FailoverByService, Finding, Imports, Rollouts, gateway_api};
 
 /// Resources for the feed, by key.
+// Those of a service that is only imported are packed (`types::persistent_map::internal`).
 pub type Resources = PersistentMap<Arc<str>, Arc<Resource>>;
 
 /// Statements for the other clusters, by key.
@@ -76,8 +77,5 @@ pub(crate) fn whole_gateways(resources: &Resources) -> Vec<Ingress> {
 
 /// Sets a resource, unless it is there already.
 pub(super) fn put(resources: &mut Resources, resource: Resource) {
-    let key = resource.key();
-    if resources.get(key.as_str()).is_none_or(|known| **known != resource) {
-        resources.insert(key.into(), Arc::new(resource));
-    }
+    resources.set(resource.key().into(), Some(resource));
 }

@@ -186,7 +186,9 @@ impl CompiledService {
             findings.extend(waypoints::restrict(name, draft, sources.waypoints, sources.objects));
         }
         let service = service(name, draft.as_ref(), &clusterset, addresses);
+        let is_local = draft.as_ref().is_some_and(|draft| draft.defined || !draft.host.definitions.is_empty());
         let compiled = Self {
+            is_only_imported: is_imported && !is_local && endpoints.local.is_empty(),
             sole_port: sole_port(&service, draft.as_ref(), &exports),
             service,
             endpoint_labels,

@@ -8,12 +8,13 @@ use isthmus_mesh::{
     name::{ClusterName, ServiceName},
     persistent_map::PersistentMap,
 };
+use serde::{Deserialize, Serialize};
 
 /// All imports. One that did not change since the previous compilation is the same allocation.
 pub type Imports = PersistentMap<ServiceName, Arc<ServiceImport>>;
 
 /// The merged exports of a service, the export of the local cluster included.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceImport {
     /// The properties. The ports include those that the mesh does not carry.
     pub properties: ServiceProperties,
@@ -30,7 +31,7 @@ pub struct ServiceImport {
 }
 
 /// A cluster that exports a service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExportingCluster {
     /// The ports of the import that lead to it.
     pub ports: Vec<ServicePort>,

@@ -427,13 +427,31 @@ impl ProxyView {
     }
 
     fn resolve_address(&self, address: IpAddr, port: u16) -> Option<(KnownService, Option<HostScope>)> {
-        let of_service = self.services().find_map(|known| {
-            let is_of_set = known.service.clusterset_ip.is_some_and(|own| own == clusterset_ip::to_ipv4(address))
-                || known.import.as_ref().is_some_and(|import| import.proxy_ips.contains(&address));
-            let scope = if is_of_set { HostScope::ClusterSet } else { HostScope::Cluster };
-            (is_of_set || known.service.cluster_ips.contains(&address)).then_some((known, Some(scope)))
-        });
+        let with_address = |resource: &Arc<Resource>| {
+            let scope = self.scope_of_address(resource, address)?;
+            Some((self.known(resource)?, Some(scope)))
+        };
+        let mut services =
+            ["external/", "service/"].into_iter().flat_map(|kind| self.resources.slots_with_prefix(kind));
+        let of_service = services.find_map(|(_, slot)| slot.read(with_address));
         of_service.or_else(|| Some((self.entry_by_address(address, port)?, None)))
+    }
+
+    /// Returns the scope in which a service has an address. It leaves packed imports packed.
+    fn scope_of_address(&self, resource: &Resource, address: IpAddr) -> Option<HostScope> {
+        let service = match resource {
+            Resource::Service(service) => service,
+            Resource::ExternalService(external) => &external.service,
+            _ => return None,
+        };
+        let has_proxy_ip = |import: &Arc<Resource>| matches!(&**import, Resource::Import(import) if import.proxy_ips.contains(&address));
+        let is_of_set = service.clusterset_ip.is_some_and(|own| own == clusterset_ip::to_ipv4(address))
+            || self.resources.slot(Import::key(&service.name).as_str()).is_some_and(|import| import.read(has_proxy_ip));
+        if is_of_set {
+            Some(HostScope::ClusterSet)
+        } else {
+            service.cluster_ips.contains(&address).then_some(HostScope::Cluster)
+        }
     }
 
     /// Returns the import that is the only endpoint of a ServiceEntry.

@@ -138,7 +138,7 @@ impl Writer {
         let priority = if self.are_imports_known { Priority::Change } else { Priority::Check };
         self.are_imports_known = imports.is_some();
         let Some(imports) = imports else { return };
-        imports.changes_since(&self.imports, Arc::ptr_eq).for_each(|(name, _)| self.queue.add(name, priority));
+        imports.slot_changes_since(&self.imports, Arc::ptr_eq).for_each(|(name, _)| self.queue.add(name, priority));
         self.imports = imports;
     }
 
@@ -150,7 +150,7 @@ impl Writer {
     fn on_new_namespace(&mut self, namespace: &str) {
         // No name comes before "0".
         let Ok(first) = ServiceName::new(namespace, "0") else { return };
-        for (name, _) in self.imports.range(first..).take_while(|(name, _)| name.namespace() == namespace) {
+        for (name, _) in self.imports.slots_from(&first).take_while(|(name, _)| name.namespace() == namespace) {
             self.queue.add(name, Priority::Change);
         }
     }
@@ -178,10 +178,10 @@ impl Writer {
         while self.is_ready() {
             let name = self.queue.pop(now)?;
             let written = self.written.remove(&name).unwrap_or_default();
-            let Some(import) = self.imports.get(&name) else { return Some(Job { name, desired: None, written }) };
+            let Some(import) = self.imports.slot(&name) else { return Some(Job { name, desired: None, written }) };
             if let Some(uid) = self.namespaces.uid(name.namespace()) {
                 let desired = Desired {
-                    import: Arc::clone(import),
+                    import: import.to_value(),
                     owner: self.owner.clone(),
                     namespace_uid: uid.to_owned(),
                     proxy_problem: self.problems.get(&name).cloned(),

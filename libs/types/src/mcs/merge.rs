@@ -57,7 +57,7 @@ impl ConflictKind {
 }
 
 /// A difference between exports.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conflict {
     /// The property.
     pub kind: ConflictKind,

@@ -2,11 +2,11 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use super::{Chunk, PersistentMap};
+use super::{Chunk, PersistentMap, Slot};
 
 /// The entries of a map that are not compared yet.
 struct Cursor<'a, K, V> {
-    entries: &'a [(K, V)],
+    entries: &'a [(K, Slot<V>)],
     chunks: &'a [Chunk<K, V>],
 }
 
@@ -15,7 +15,7 @@ impl<'a, K, V> Cursor<'a, K, V> {
         self.entries.first().or_else(|| self.chunks.first()?.first()).map(|(key, _)| key)
     }
 
-    fn advance(&mut self) -> Option<&'a (K, V)> {
+    fn advance(&mut self) -> Option<&'a (K, Slot<V>)> {
         if self.entries.is_empty() {
             self.entries = self.chunks.split_off_first()?;
         }
@@ -40,6 +40,16 @@ impl<K: Ord, V> PersistentMap<K, V> {
         old: &'a Self,
         is_same: impl Fn(&V, &V) -> bool,
     ) -> impl Iterator<Item = (&'a K, Option<&'a V>)> {
+        self.slot_changes_since(old, is_same).map(|(key, slot)| (key, slot.map(Slot::get)))
+    }
+
+    /// Does the same, and leaves [packed values](super::internal) packed.
+    #[doc(hidden)]
+    pub fn slot_changes_since<'a>(
+        &'a self,
+        old: &'a Self,
+        is_same: impl Fn(&V, &V) -> bool,
+    ) -> impl Iterator<Item = (&'a K, Option<&'a Slot<V>>)> {
         let [mut old, mut new] = [old, self].map(|map| Cursor { entries: &[], chunks: &map.chunks });
         std::iter::from_fn(move || {
             loop {
@@ -52,9 +62,9 @@ impl<K: Ord, V> PersistentMap<K, V> {
                 if order.is_lt() {
                     return old.advance().map(|(key, _)| (key, None));
                 }
-                let (key, value) = new.advance()?;
-                if order.is_gt() || !is_same(&old.advance()?.1, value) {
-                    return Some((key, Some(value)));
+                let (key, slot) = new.advance()?;
+                if order.is_gt() || !old.advance()?.1.is_same_as(slot, &is_same) {
+                    return Some((key, Some(slot)));
                 }
             }
         })

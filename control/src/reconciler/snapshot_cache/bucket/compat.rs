@@ -1,9 +1,30 @@
 //! The clients of a bucket by their wire version, of which control now serves only those with the same resources.
 #![cfg_attr(clippy, deprecated = "this is a released form; use the current one")]
 
+use std::sync::Arc;
+
 use isthmus_wire::buckets;
 
-use super::{Bucket, ClientKind, Difference};
+use super::{Bucket, Changes, ClientKind, VersionedResource};
+
+/// What a client has to apply so that it has the bucket.
+#[derive(Debug, Default)]
+pub struct Difference {
+    /// New and changed resources.
+    pub upserts: Vec<Arc<VersionedResource>>,
+    /// The keys of removed resources.
+    pub removals: Vec<Arc<str>>,
+    /// True if `upserts` has all resources of the bucket, so that the client must remove its others.
+    pub complete: bool,
+}
+
+impl Difference {
+    /// Returns true if the client has the bucket already.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.upserts.is_empty() && self.removals.is_empty() && !self.complete
+    }
+}
 
 /// Clients that get the same resources of each bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,10 +79,10 @@ impl Audience {
         }
     }
 
-    fn narrow(self, mut difference: Difference) -> Difference {
-        difference.upserts.retain(|resource| self.gets(&resource.key));
-        difference.removals.retain(|key| self.gets(key));
-        difference
+    fn narrow(self, bucket: &Bucket, Changes { upserts, mut removals, complete }: Changes) -> Difference {
+        let stored = upserts.iter().filter(|one| self.gets(&one.key)).filter_map(|one| bucket.find(&one.key));
+        removals.retain(|key| self.gets(key));
+        Difference { upserts: stored.map(|one| one.to_versioned(self.kind())).collect(), removals, complete }
     }
 }
 
@@ -77,12 +98,12 @@ impl Bucket {
     /// Returns the whole bucket for these clients.
     #[must_use]
     pub fn whole(&self, audience: Audience) -> Difference {
-        audience.narrow(self.whole_for(audience.kind()))
+        audience.narrow(self, self.whole_for(audience.kind()))
     }
 
     /// Returns what has changed after a snapshot version, or the whole bucket if that is no longer known.
     #[must_use]
     pub fn changes_since(&self, version: u64, audience: Audience) -> Difference {
-        audience.narrow(self.changes_for(version, audience.kind()))
+        audience.narrow(self, self.changes_for(version, audience.kind()))
     }
 }

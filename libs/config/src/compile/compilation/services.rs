@@ -131,12 +131,12 @@ impl Compilation {
             self.compiled.failover.remove(&name);
         } else {
             self.remove_resource(&format!("external/{name}"));
-            self.put_resource(Resource::Endpoints(endpoints));
+            self.put_service_resource(Resource::Endpoints(endpoints), service.is_only_imported);
             if self.compiled.failover.get(&name) != Some(&failover) {
                 self.compiled.failover.insert(name.clone(), failover);
             }
         }
-        self.replace_clusterset(&name, clusterset);
+        self.replace_clusterset(&name, clusterset, service.is_only_imported);
         self.services.get(&name).inspect(|previous| self.index.remove(&name, previous));
         self.index.insert(&name, &service);
         // The routings of callers stay until the references are resolved.
@@ -146,13 +146,25 @@ impl Compilation {
         previous.content_keys.iter().filter(|key| !keys.contains(key)).for_each(|key| self.remove_content(key));
     }
 
-    fn replace_clusterset(&mut self, name: &ServiceName, set: ClusterSet) {
+    /// Nearly all services of a large mesh are only imported, and nothing but the feed reads their resources.
+    fn put_service_resource(&mut self, resource: Resource, is_only_imported: bool) {
+        if is_only_imported {
+            self.compiled.resources.set_packed(resource.key().into(), resource);
+        } else {
+            self.put_resource(resource);
+        }
+    }
+
+    fn replace_clusterset(&mut self, name: &ServiceName, set: ClusterSet, is_only_imported: bool) {
         let keys: Vec<_> = set.resources.iter().map(Resource::key).collect();
         let possible = clusterset::RESOURCE_KINDS.iter().map(|kind| format!("{kind}/{name}"));
         possible.filter(|key| !keys.contains(key)).for_each(|key| self.remove_resource(&key));
-        set.resources.into_iter().for_each(|resource| self.put_resource(resource));
+        set.resources.into_iter().for_each(|resource| self.put_service_resource(resource, is_only_imported));
         set.contents.into_iter().for_each(|content| self.put_content(content));
-        self.compiled.imports.set(name.clone(), set.import);
+        match set.import {
+            Some(import) if is_only_imported => self.compiled.imports.set_packed(name.clone(), import),
+            import => self.compiled.imports.set(name.clone(), import),
+        }
     }
 
     fn remove_service(&mut self, name: &ServiceName) {
@@ -161,7 +173,7 @@ impl Compilation {
         self.findings.set(Origin::Service(name.clone()), []);
         self.compiled.failover.remove(name);
         self.compiled.rollouts.remove(name);
-        self.replace_clusterset(name, ClusterSet::default());
+        self.replace_clusterset(name, ClusterSet::default(), false);
         service.content_keys.iter().for_each(|key| self.remove_content(key));
         self.remove_resources(
             &["service", "endpoints", "unmeshed", "terminating", "external", "transit", "split"],
@@ -194,9 +206,10 @@ impl Compilation {
             let previous = std::mem::replace(&mut compiled.callers, namespaces.clone());
             compiled.route_findings = findings;
             compiled.missing_destinations = missing;
+            let is_only_imported = compiled.is_only_imported;
             self.findings.set(Origin::Service(name.clone()), compiled.findings());
             previous.difference(&namespaces).for_each(|gone| self.remove_resource(&caller_routing_key(gone, &name)));
-            self.put_resource(resource);
+            self.put_service_resource(resource, is_only_imported);
             callers.into_iter().for_each(|routing| self.put_resource(Resource::CallerRouting(routing)));
             self.replace_splits(splits);
         }

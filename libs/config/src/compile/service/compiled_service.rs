@@ -28,6 +28,8 @@ pub(crate) struct CompiledService {
     /// `None`: only other clusters have it. That is true of most services in a fleet, so the draft is boxed.
     pub(crate) draft: Option<Box<Draft>>,
     pub(crate) is_imported: bool,
+    /// True if it is imported, and has neither a definition nor endpoints in this cluster. Its results are then packed.
+    pub(crate) is_only_imported: bool,
     pub(crate) shadow_suffix: ShadowSuffix,
     pub(crate) service: ServiceHead,
     /// The port for routes that name none, if the service has several ports only because other clusters have added some.

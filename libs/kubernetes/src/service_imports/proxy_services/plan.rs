@@ -118,8 +118,9 @@ impl Plan {
             return;
         }
         let previous = std::mem::replace(&mut self.imports, imports.clone());
-        for (name, import) in imports.changes_since(&previous, Arc::ptr_eq) {
-            let needed = import.map(|import| manifest::needed(name, import, &self.local_cluster)).unwrap_or_default();
+        for (name, import) in imports.slot_changes_since(&previous, Arc::ptr_eq) {
+            let needed = import.map(|import| manifest::needed(name, &import.to_value(), &self.local_cluster));
+            let needed = needed.unwrap_or_default();
             let known = of_import(&self.needed, name).map(|(target, _)| target);
             let known = known.chain(of_import(&self.slots, name).map(|(target, _)| target));
             let unneeded: BTreeSet<_> = known.filter(|target| !needed.contains_key(target)).cloned().collect();

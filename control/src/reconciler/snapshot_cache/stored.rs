@@ -1,0 +1,123 @@
+//! A resource as a snapshot keeps it: encoded for the feed, and otherwise as its input has it, which may be packed.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use isthmus_mesh::{
+    model::{Endpoints, Resource},
+    persistent_map::internal::Slot,
+};
+use isthmus_wire::{buckets, feed::Resource as WireResource};
+
+use super::{ClientKind, VersionedResource};
+
+/// A resource as proxies and as gateways get it.
+#[derive(Debug)]
+pub(crate) struct StoredResource {
+    key: Arc<str>,
+    resource: Slot<Arc<Resource>>,
+    whole: Encoding,
+    /// `None`: gateways get the whole resource.
+    for_gateways: Option<Box<Encoding>>,
+    /// It is built at the first lookup, because it needs the resource unpacked.
+    versioned: OnceLock<Arc<VersionedResource>>,
+}
+
+/// What one kind of client gets of a resource.
+#[derive(Debug)]
+pub(super) struct Encoding {
+    /// The version of the snapshot in which it last changed.
+    pub(super) changed_at: u64,
+    /// The version for clients: a hash of the JSON.
+    pub(super) version: u64,
+    pub(super) json: Bytes,
+}
+
+impl Encoding {
+    fn new(json: Bytes, changed_at: u64) -> Self {
+        Self { changed_at, version: buckets::content_version(&json), json }
+    }
+}
+
+impl StoredResource {
+    /// Encodes a resource that is new in the snapshot with the version `changed_at`.
+    pub(super) fn new(key: &Arc<str>, resource: &Slot<Arc<Resource>>, changed_at: u64) -> serde_json::Result<Self> {
+        let json = match resource.json() {
+            Some(json) => json.clone(),
+            None => encode_exactly(resource.get())?,
+        };
+        // The key tells the kind without unpacking.
+        let for_gateways =
+            if key.starts_with("endpoints/") { resource.read(|one| encode_for_gateways(one))? } else { None };
+        Ok(Self {
+            key: Arc::clone(key),
+            resource: resource.clone(),
+            whole: Encoding::new(json, changed_at),
+            for_gateways: for_gateways.map(|json| Box::new(Encoding::new(json, changed_at))),
+            versioned: OnceLock::new(),
+        })
+    }
+
+    /// Lets the resource count as unchanged for gateways, if they get the same of it as of its predecessor.
+    pub(super) fn succeed(&mut self, previous: &Self) {
+        let known = previous.encoding(ClientKind::Gateways);
+        if let Some(encoding) = self.for_gateways.as_mut().filter(|encoding| encoding.version == known.version) {
+            encoding.changed_at = known.changed_at;
+        }
+    }
+
+    pub(crate) fn key(&self) -> &Arc<str> {
+        &self.key
+    }
+
+    pub(crate) fn slot(&self) -> &Slot<Arc<Resource>> {
+        &self.resource
+    }
+
+    /// Returns the version of the whole resource.
+    pub(crate) fn version(&self) -> u64 {
+        self.whole.version
+    }
+
+    pub(super) fn encoding(&self, clients: ClientKind) -> &Encoding {
+        self.for_gateways.as_deref().filter(|_| clients == ClientKind::Gateways).unwrap_or(&self.whole)
+    }
+
+    /// Returns the resource as it is sent to these clients.
+    pub(super) fn to_wire(&self, clients: ClientKind) -> WireResource {
+        let Encoding { version, json, .. } = self.encoding(clients);
+        WireResource { key: self.key.to_string(), version: *version, body: json.clone() }
+    }
+
+    /// Lends the whole resource, which stays unpacked from then on.
+    pub(super) fn versioned(&self) -> &Arc<VersionedResource> {
+        self.versioned.get_or_init(|| self.to_versioned(ClientKind::Proxies))
+    }
+
+    pub(super) fn to_versioned(&self, clients: ClientKind) -> Arc<VersionedResource> {
+        let Encoding { changed_at, version, json } = self.encoding(clients);
+        Arc::new(VersionedResource {
+            key: Arc::clone(&self.key),
+            changed_at: *changed_at,
+            version: *version,
+            resource: Arc::clone(self.resource.get()),
+            json: json.clone(),
+        })
+    }
+}
+
+/// Returns JSON without spare capacity, of which the encoder leaves up to half.
+fn encode_exactly(resource: &Resource) -> serde_json::Result<Bytes> {
+    Ok(Bytes::copy_from_slice(&serde_json::to_vec(resource)?))
+}
+
+/// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
+fn encode_for_gateways(resource: &Resource) -> serde_json::Result<Option<Bytes>> {
+    match resource {
+        Resource::Endpoints(Endpoints { service, local, remote }) if !remote.is_empty() => {
+            let own = Endpoints { service: service.clone(), local: local.clone(), remote: Default::default() };
+            encode_exactly(&Resource::Endpoints(own)).map(Some)
+        }
+        _ => Ok(None),
+    }
+}
