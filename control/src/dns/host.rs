@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use isthmus_config::compile::Resources;
+use isthmus_config::compile::{Resources, internal::local_endpoints};
 use isthmus_mesh::{
     model::{Import, Resource, Service},
     name::{HostScope, ServiceName},
@@ -34,8 +34,7 @@ impl WorkloadServices {
     }
 
     fn runs_here(&self, service: &ServiceName) -> bool {
-        let endpoints = self.resources.get(format!("endpoints/{service}").as_str()).map(AsRef::as_ref);
-        matches!(endpoints, Some(Resource::Endpoints(endpoints)) if !endpoints.local.is_empty())
+        !local_endpoints(&self.resources, service).is_empty()
     }
 }
 

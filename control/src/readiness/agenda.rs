@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use isthmus_mesh::{
-    model::Resource,
-    name::{ClusterName, ServiceName},
-};
+use isthmus_config::compile::internal::local_endpoints;
+use isthmus_mesh::name::{ClusterName, ServiceName};
 
 use super::changes::Changes;
 use crate::reconciler::RehearsalInputs;
@@ -39,10 +37,7 @@ impl Agenda {
 
     fn update_counterparts(&mut self, inputs: &RehearsalInputs, service: &ServiceName) {
         self.shared.remove(service);
-        let has_pods = || {
-            let endpoints = inputs.resource(&format!("endpoints/{service}"));
-            matches!(endpoints, Some(Resource::Endpoints(endpoints)) if !endpoints.local.is_empty())
-        };
+        let has_pods = || !local_endpoints(&inputs.resources, service).is_empty();
         // An ingress may lead its host to an imported service, for which this cluster is no standby.
         let is_standby = inputs.consumers(service).is_some() || inputs.is_rehearsed(service) && has_pods();
         if !is_standby {

@@ -58,7 +58,18 @@ fn a_rehearsal_leaves_the_imports_that_nobody_calls_packed() {
     let mut fleet = shop();
     fleet.cluster("north").serve("idle");
     fleet.run();
-    assert!(fleet.cluster("east").keeps_packed("idle"));
+    assert!(fleet.cluster("east").keeps_packed("service/shop/idle"));
+    assert!(fleet.cluster("east").keeps_packed("endpoints/shop/idle"));
+}
+
+#[test]
+fn a_rehearsal_leaves_the_remote_endpoints_of_an_uncalled_local_service_packed() {
+    let mut fleet = shop();
+    for cluster in ["east", "west", "north"] {
+        fleet.cluster(cluster).serve("everywhere");
+    }
+    fleet.run();
+    assert!(fleet.cluster("east").keeps_packed("endpoints/shop/everywhere"));
 }
 
 #[test]

@@ -15,7 +15,6 @@ use std::{
 use bytes::Bytes;
 use isthmus_config::compile::Resources;
 use isthmus_mesh::{
-    changed_keys::is_same,
     model::{Drained, Resource, internal::InboundPools},
     persistent_map::internal::Slot,
 };
@@ -117,8 +116,7 @@ impl SnapshotCache {
         let mut inputs = inputs.clone();
         self.limit.apply(&mut inputs.compiled, &mut inputs.decisions);
         let known = self.inputs.clone();
-        let changes =
-            inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.slot_changes_since(old, is_same));
+        let changes = inputs.maps().into_iter().zip(known.maps()).flat_map(|(new, old)| new.changed_slots(old));
         let mut upserts = vec![];
         let mut removals = vec![];
         for (key, resource) in changes {

@@ -202,10 +202,9 @@ impl Cluster {
         self.compiled = self.compiler.compile_postponing(&inputs, &|_, _| false);
     }
 
-    /// Returns true if the resources of an import take no more memory than their JSON.
-    pub(super) fn keeps_packed(&self, app: &str) -> bool {
-        let slot = |kind| self.compiled.resources.slot(format!("{kind}/shop/{app}").as_str()).unwrap();
-        ["service", "endpoints"].into_iter().all(|kind| slot(kind).is_only_json())
+    /// Returns true if a resource is packed, and nobody has unpacked it for good.
+    pub(super) fn keeps_packed(&self, key: &str) -> bool {
+        self.compiled.resources.slot(key).unwrap().is_only_json()
     }
 
     /// Returns true if it has judged.

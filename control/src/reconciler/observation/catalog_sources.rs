@@ -24,7 +24,7 @@ impl CatalogSources {
     pub(super) fn is_equivalent(&self, earlier: &Self) -> bool {
         self.drained_version == earlier.drained_version
             && is_same_snapshot(self.objects.as_ref(), earlier.objects.as_ref())
-            && self.decisions.slot_changes_since(&earlier.decisions, is_same).next().is_none()
+            && self.decisions.changed_slots(&earlier.decisions).next().is_none()
             && (Arc::ptr_eq(&self.compiled, &earlier.compiled) || is_equivalent(&self.compiled, &earlier.compiled))
     }
 }

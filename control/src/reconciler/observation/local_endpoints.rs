@@ -1,10 +1,7 @@
 //! What the catalog says about local endpoints: their numbers and versions for each service, and the service of each
 //! sidecar. Only the services whose endpoints changed are looked at again.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use isthmus_config::compile::Resources;
 use isthmus_dashboard::{clip, summary::Entry};
@@ -47,13 +44,13 @@ impl LocalEndpoints {
     pub(super) fn update(&mut self, resources: &Resources) -> bool {
         let mut has_changed = false;
         let previous = std::mem::replace(&mut self.resources, resources.clone());
-        // A packed resource is of a service that is only imported, and has no local endpoints.
-        for (key, slot) in resources.slot_changes_since(&previous, Arc::ptr_eq) {
-            if let Some(Resource::Endpoints(old)) = previous.slot(key).and_then(Slot::as_plain).map(AsRef::as_ref) {
+        // Packed endpoints have an abridged copy if any of them is local.
+        for (key, slot) in resources.changed_slots(&previous) {
+            if let Some(Resource::Endpoints(old)) = previous.slot(key).and_then(Slot::abridged).map(AsRef::as_ref) {
                 has_changed |= !old.local.is_empty();
                 self.remove(old);
             }
-            if let Some(Resource::Endpoints(new)) = slot.and_then(Slot::as_plain).map(AsRef::as_ref) {
+            if let Some(Resource::Endpoints(new)) = slot.and_then(Slot::abridged).map(AsRef::as_ref) {
                 has_changed |= !new.local.is_empty();
                 self.insert(new);
             }
@@ -154,6 +151,8 @@ fn version(endpoint: &Endpoint) -> Option<String> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use std::sync::Arc;
+
     use isthmus_mesh::model::Reach;
 
     use super::*;

@@ -8,7 +8,6 @@ use std::{
 
 use isthmus_config::compile::Resources;
 use isthmus_mesh::{
-    changed_keys::is_same,
     internal::fair_share::{self, namespace_in},
     model::{ALL_CALLERS, CallerRouting, Resource, ingress::SHARED_NAMESPACES},
     name::ServiceName,
@@ -96,10 +95,11 @@ impl Limit {
 /// Returns true if only such resources have changed as belong to the same namespace in each version. Endpoints change all
 /// the time, and a division looks at every resource.
 fn has_same_claims(new: &Resources, old: &Resources) -> bool {
-    new.slot_changes_since(old, is_same).all(|(key, slot)| {
+    new.changed_slots(old).all(|(key, slot)| {
         let has_fixed_owner =
             |one: &Arc<Resource>| !matches!(**one, Resource::ExternalService(_) | Resource::CallerRouting(_));
-        old.contains_key(key) && slot.is_some_and(|slot| slot.read(has_fixed_owner))
+        // The key of endpoints tells their kind without unpacking them.
+        old.contains_key(key) && slot.is_some_and(|slot| key.starts_with("endpoints/") || slot.read(has_fixed_owner))
     })
 }
 

@@ -47,8 +47,7 @@ impl StoredResource {
             None => encode_exactly(resource.get())?,
         };
         // The key tells the kind without unpacking.
-        let for_gateways =
-            if key.starts_with("endpoints/") { resource.read(|one| encode_for_gateways(one))? } else { None };
+        let for_gateways = if key.starts_with("endpoints/") { encode_for_gateways(resource)? } else { None };
         Ok(Self {
             key: Arc::clone(key),
             resource: resource.clone(),
@@ -112,8 +111,12 @@ fn encode_exactly(resource: &Resource) -> serde_json::Result<Bytes> {
 }
 
 /// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
-fn encode_for_gateways(resource: &Resource) -> serde_json::Result<Option<Bytes>> {
-    match resource {
+fn encode_for_gateways(endpoints: &Slot<Arc<Resource>>) -> serde_json::Result<Option<Bytes>> {
+    // Packed endpoints are mostly remote, and their abridged copy has just the local ones.
+    if let Some(local) = endpoints.json().and(endpoints.abridged()) {
+        return encode_exactly(local).map(Some);
+    }
+    match &*endpoints.to_value() {
         Resource::Endpoints(Endpoints { service, local, remote }) if !remote.is_empty() => {
             let own = Endpoints { service: service.clone(), local: local.clone(), remote: Default::default() };
             encode_exactly(&Resource::Endpoints(own)).map(Some)

@@ -15,7 +15,8 @@ use isthmus_mesh::{
 use super::{AddressIndexes, FailoverByService, Finding, Imports, Rollouts, gateway_api};
 
 /// Resources for the feed, by key.
-// Those of a service that is only imported are packed (`types::persistent_map::internal`).
+// Those of a service that is only imported are packed (`types::persistent_map::internal`), and so are endpoints that are
+// mostly remote. `internal::local_endpoints` reads the local ones without unpacking.
 pub type Resources = PersistentMap<Arc<str>, Arc<Resource>>;
 
 /// Statements for the other clusters, by key.

@@ -1,12 +1,19 @@
-//! Tells findings apart for the other crates of Isthmus, because [`Kind`] can gain no variant. It may change in any release.
+//! What only the other crates of Isthmus need of a compilation, such as findings for which [`Kind`] can gain no variant.
+//! It may change in any release.
 
 use isthmus_mesh::{
-    model::ingress::{GatewayNames, OwnGateways},
+    model::{
+        Endpoint, Resource,
+        ingress::{GatewayNames, OwnGateways},
+    },
+    name::ServiceName,
+    persistent_map::internal::Slot,
     telemetry::MeshConfig,
 };
 
 pub use super::filters::envoy_filter::superfluous_fields;
 use super::{
+    Resources,
     check::MISSING_ADDRESS,
     finding::{Finding, Kind},
     inputs::{
@@ -24,6 +31,15 @@ pub(crate) use super::{
     },
 };
 use crate::resource::{Body, Object, istio::security::SecuritySpec};
+
+/// Returns the endpoints that a service has in this cluster with a proxy. Those of other clusters stay packed.
+#[must_use]
+pub fn local_endpoints<'a>(resources: &'a Resources, service: &ServiceName) -> &'a [Endpoint] {
+    match resources.slot(format!("endpoints/{service}").as_str()).and_then(Slot::abridged).map(AsRef::as_ref) {
+        Some(Resource::Endpoints(endpoints)) => &endpoints.local,
+        _ => &[],
+    }
+}
 
 /// Returns true for the finding of a service for which a machine has no address left.
 #[must_use]

@@ -6,7 +6,7 @@ mod default_route;
 use std::collections::{BTreeMap, BTreeSet};
 
 use isthmus_mesh::{
-    model::{Endpoint, Resource, Routing, WeightedDestination},
+    model::{Endpoint, Routing, WeightedDestination},
     name::ServiceName,
     request::route::destination_port,
     rollout::Tool,
@@ -18,6 +18,7 @@ use super::{
     Resources,
     finding::{Finding, Kind},
     inputs::rollouts,
+    internal::local_endpoints,
     service::compiled_service::{CompiledService, Services},
     statements::is_ignored_label,
 };
@@ -110,10 +111,7 @@ impl Splitter<'_> {
 
     /// Returns the usable endpoints of a service that have a port and some labels.
     fn zones(&self, name: &ServiceName, port: u16, labels: &BTreeMap<String, String>) -> Vec<PartZone> {
-        let endpoints = match self.resources.get(format!("endpoints/{name}").as_str()).map(AsRef::as_ref) {
-            Some(Resource::Endpoints(endpoints)) => endpoints.local.as_slice(),
-            _ => &[],
-        };
+        let endpoints = local_endpoints(self.resources, name);
         let is_member = |endpoint: &&Endpoint| {
             endpoint.state.is_usable()
                 && endpoint.targets.contains_key(&port)

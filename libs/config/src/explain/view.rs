@@ -18,6 +18,7 @@ use isthmus_mesh::{
         security::{Applied, Security, internal::IngressPolicies},
     },
     name::{ClusterName, HostScope, ServiceName, SpiffeId},
+    persistent_map::internal::Slot,
     request::{
         authorization::TrustDomains,
         external_hosts::{ExternalHost, ExternalHosts, Naming},
@@ -25,7 +26,7 @@ use isthmus_mesh::{
     },
 };
 
-use crate::compile::{Resources, whole_gateways};
+use crate::compile::{Resources, internal::local_endpoints, whole_gateways};
 
 /// The most ExternalName Services that a proxy follows from one to the next.
 const MAX_ALIASES: usize = 4;
@@ -37,8 +38,8 @@ pub struct KnownService {
     pub service: Service,
     pub(crate) definition: Option<HostDefinition>,
     pub(crate) local: Vec<Endpoint>,
-    /// Its [`Resource::Endpoints`]. It is shared, because it may have the groups of a hundred clusters.
-    endpoints: Option<Arc<Resource>>,
+    /// Its [`Resource::Endpoints`]. It is unpacked only on demand, because it may have the groups of a hundred clusters.
+    endpoints: Option<Slot<Arc<Resource>>>,
     /// `None`: the service says it all.
     pub(crate) import: Option<Import>,
 }
@@ -47,7 +48,7 @@ impl KnownService {
     /// Returns its endpoints in other clusters.
     pub(crate) fn remote(&self) -> &BTreeMap<ClusterName, Vec<Group>> {
         static NONE: BTreeMap<ClusterName, Vec<Group>> = BTreeMap::new();
-        match self.endpoints.as_deref() {
+        match self.endpoints.as_ref().map(|slot| &**slot.get()) {
             Some(Resource::Endpoints(endpoints)) => &endpoints.remote,
             _ => &NONE,
         }
@@ -198,6 +199,14 @@ impl ProxyView {
         self.resources.get(key).map(AsRef::as_ref)
     }
 
+    pub(crate) fn endpoints(&self, service: &ServiceName) -> Option<&Slot<Arc<Resource>>> {
+        self.resources.slot(format!("endpoints/{service}").as_str())
+    }
+
+    pub(crate) fn local_endpoints(&self, service: &ServiceName) -> &[Endpoint] {
+        local_endpoints(&self.resources, service)
+    }
+
     pub(crate) fn source(&self) -> Source<'_> {
         Source { namespace: &self.proxy.namespace, labels: &self.proxy.labels }
     }
@@ -310,11 +319,8 @@ impl ProxyView {
             }
             _ => return None,
         };
-        let endpoints = self.resources.get(format!("endpoints/{}", service.name).as_str()).cloned();
-        let mut local = match endpoints.as_deref() {
-            Some(Resource::Endpoints(endpoints)) => endpoints.local.clone(),
-            _ => vec![],
-        };
+        let endpoints = self.endpoints(&service.name).cloned();
+        let mut local = self.local_endpoints(&service.name).to_vec();
         if let Some(Resource::UnmeshedEndpoints(more)) = self.resource(&format!("unmeshed/{}", service.name)) {
             local.extend_from_slice(&more.endpoints);
         }

@@ -11,10 +11,16 @@ use isthmus_mesh::{
         ALL_CALLERS, Endpoints, Resource, Sidecars, caller_routing_key, filter::Filters, ingress, security::Security,
     },
     name::{ClusterName, EndpointId, MeshDomain, ServiceName},
+    persistent_map::internal::Slot,
 };
 use serde::Serialize;
 
 use super::configuration::{Authentication, Configuration, Labels};
+
+/// Returns endpoints that have the local ones. They are sure to have the remote ones only if none is local.
+fn read_nearest(endpoints: &Slot<Arc<Resource>>) -> Arc<Resource> {
+    endpoints.abridged().map_or_else(|| endpoints.to_value(), Arc::clone)
+}
 
 /// What answers know of the policies of the mesh, or of one namespace.
 #[derive(Serialize)]
@@ -105,7 +111,7 @@ impl Configuration {
             ambient_pods: BTreeSet::new(),
             accepted: self.accepted.of_service(service).map(str::to_owned),
         };
-        if let Some(Resource::Endpoints(endpoints)) = self.view.resource(&format!("endpoints/{service}")) {
+        if let Some(Resource::Endpoints(endpoints)) = self.view.endpoints(service).map(read_nearest).as_deref() {
             let remote = endpoints.remote.values().flatten().next();
             part.assumed_labels = remote.filter(|_| endpoints.local.is_empty()).map(|group| group.labels.clone());
             let ambient = endpoints.local.iter().filter(|endpoint| self.is_ambient(endpoint));

@@ -89,10 +89,7 @@ impl Configuration {
     /// Returns `None` if the cluster has no such Service.
     fn admission_digest(&self, service: &ServiceName) -> Option<u32> {
         let declared = self.declared(service).filter(|declared| !declared.targets.is_empty())?;
-        let endpoints = match self.view.resource(&format!("endpoints/{service}")) {
-            Some(Resource::Endpoints(endpoints)) => endpoints.local.as_slice(),
-            _ => &[],
-        };
+        let endpoints = self.view.local_endpoints(service);
         let servers = Servers { service, selector: &declared.selector, endpoints };
         let mut filters = vec![];
         let mut listeners = vec![];

@@ -50,6 +50,14 @@ impl<K: Ord, V> PersistentMap<K, V> {
         old: &'a Self,
         is_same: impl Fn(&V, &V) -> bool,
     ) -> impl Iterator<Item = (&'a K, Option<&'a Slot<V>>)> {
+        self.diff(old, move |old, new| old.is_same_as(new, &is_same))
+    }
+
+    fn diff<'a>(
+        &'a self,
+        old: &'a Self,
+        is_same: impl Fn(&Slot<V>, &Slot<V>) -> bool,
+    ) -> impl Iterator<Item = (&'a K, Option<&'a Slot<V>>)> {
         let [mut old, mut new] = [old, self].map(|map| Cursor { entries: &[], chunks: &map.chunks });
         std::iter::from_fn(move || {
             loop {
@@ -63,10 +71,18 @@ impl<K: Ord, V> PersistentMap<K, V> {
                     return old.advance().map(|(key, _)| (key, None));
                 }
                 let (key, slot) = new.advance()?;
-                if order.is_gt() || !old.advance()?.1.is_same_as(slot, &is_same) {
+                if order.is_gt() || !is_same(&old.advance()?.1, slot) {
                     return Some((key, Some(slot)));
                 }
             }
         })
+    }
+}
+
+#[doc(hidden)]
+impl<K: Ord, T: PartialEq> PersistentMap<K, Arc<T>> {
+    /// Does what [`Self::slot_changes_since`] does for values that are not equal, and need not parse packed ones for it.
+    pub fn changed_slots<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = (&'a K, Option<&'a Slot<Arc<T>>>)> {
+        self.diff(old, Slot::is_equal_to)
     }
 }

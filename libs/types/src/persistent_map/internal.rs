@@ -31,6 +31,8 @@ struct Packed<V> {
     json: Bytes,
     /// The map's methods have no bounds by which they could parse a value.
     parse: fn(&[u8]) -> Option<V>,
+    /// The value without its bulk, for the many readers that need only the rest.
+    abridged: Option<V>,
     /// The value, once it has been lent.
     unpacked: OnceLock<V>,
 }
@@ -80,6 +82,14 @@ impl<V> Slot<V> {
         }
     }
 
+    /// Returns a plain value, or the abridged copy that was stored beside a packed one.
+    pub fn abridged(&self) -> Option<&V> {
+        match &self.0 {
+            Form::Plain(value) => Some(value),
+            Form::Packed(packed) => packed.abridged.as_ref(),
+        }
+    }
+
     /// Returns the JSON if the value was stored packed.
     pub fn json(&self) -> Option<&Bytes> {
         match &self.0 {
@@ -88,7 +98,7 @@ impl<V> Slot<V> {
         }
     }
 
-    /// Returns true if the value takes no memory but its JSON.
+    /// Returns true if the value takes no memory but its JSON and its abridged copy.
     pub fn is_only_json(&self) -> bool {
         matches!(&self.0, Form::Packed(packed) if packed.unpacked.get().is_none())
     }
@@ -111,15 +121,26 @@ impl<V> Slot<V> {
 
 impl<T: Serialize + DeserializeOwned + PartialEq> Slot<Arc<T>> {
     /// Packs a value. It stays plain if its JSON would not give the same value again.
-    pub fn packed(value: T) -> Self {
+    fn packed(value: T, abridged: Option<T>) -> Self {
         let is_exact = |json: &Vec<u8>| serde_json::from_slice::<T>(json).is_ok_and(|parsed| parsed == value);
         let Some(json) = serde_json::to_vec(&value).ok().filter(is_exact) else { return Self::plain(Arc::new(value)) };
         Self(Form::Packed(Arc::new(Packed {
             // The encoder leaves up to half of its buffer unused.
             json: Bytes::copy_from_slice(&json),
             parse: |json| serde_json::from_slice(json).ok().map(Arc::new),
+            abridged: abridged.map(Arc::new),
             unpacked: OnceLock::new(),
         })))
+    }
+}
+
+impl<T: PartialEq> Slot<Arc<T>> {
+    /// Compares two values, and packed ones by their JSON.
+    pub(super) fn is_equal_to(&self, other: &Self) -> bool {
+        match (self.json(), other.json()) {
+            (Some(one), Some(other)) => one == other,
+            _ => self.is_same_as(other, |one, other| Arc::ptr_eq(one, other) || one == other),
+        }
     }
 }
 
@@ -168,8 +189,14 @@ impl<K, V> PersistentMap<K, V> {
 impl<K: Ord + Clone, T: Serialize + DeserializeOwned + PartialEq> PersistentMap<K, Arc<T>> {
     /// Sets the value of a key, and packs it. An equal value keeps its slot, so that it does not count as changed.
     pub fn set_packed(&mut self, key: K, value: T) {
-        if !self.slot(&key).is_some_and(|known| known.read(|known| **known == value)) {
-            self.insert_slot(key, Slot::packed(value));
+        self.set_abridged(key, value, None);
+    }
+
+    /// Does the same, and keeps a copy for [`Slot::abridged`]. Equal values must have equal copies.
+    pub fn set_abridged(&mut self, key: K, value: T, abridged: Option<T>) {
+        let slot = Slot::packed(value, abridged);
+        if !self.slot(&key).is_some_and(|known| known.is_equal_to(&slot)) {
+            self.insert_slot(key, slot);
         }
     }
 }
@@ -208,9 +235,20 @@ mod tests {
         new.set_packed(1, "a".into());
         new.set_packed(2, "other".into());
         new.remove(&3);
-        let changes = new.slot_changes_since(&old, Arc::ptr_eq).map(|(key, slot)| (*key, slot.map(Slot::to_value)));
+        let changes = new.changed_slots(&old).map(|(key, slot)| (*key, slot.map(Slot::to_value)));
         assert_eq!(Vec::from_iter(changes), [(2, Some(Arc::new("other".to_owned()))), (3, None)]);
         assert!(unpacked_keys(&old).is_empty() && unpacked_keys(&new).is_empty());
+    }
+
+    #[test]
+    fn an_abridged_copy_is_read_without_unpacking() {
+        let mut map = packed(&[(1, "a")]);
+        map.set_abridged(2, "a long text".into(), Some("a long".into()));
+        map.set(3, Some("plain".into()));
+        let abridged = map.slots().map(|(_, slot)| slot.abridged().map(|text| text.as_str()));
+        assert_eq!(Vec::from_iter(abridged), [None, Some("a long"), Some("plain")]);
+        assert_eq!(unpacked_keys(&map), [3]);
+        assert_eq!(*map[&2], "a long text");
     }
 
     #[test]
@@ -229,6 +267,6 @@ mod tests {
             #[serde(skip)]
             secret: u8,
         }
-        assert_eq!(Slot::packed(Lossy { secret: 7 }).get().secret, 7);
+        assert_eq!(Slot::packed(Lossy { secret: 7 }, None).get().secret, 7);
     }
 }

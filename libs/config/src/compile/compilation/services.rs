@@ -7,7 +7,7 @@ use std::{
 
 use isthmus_mesh::{
     changed_keys::changed_keys,
-    model::{ALL_CALLERS, Resource, Splits, TerminatingEndpoints, UnmeshedEndpoints, caller_routing_key},
+    model::{ALL_CALLERS, Endpoints, Resource, Splits, TerminatingEndpoints, UnmeshedEndpoints, caller_routing_key},
     name::ServiceName,
     service_address,
     statement::{Content, export_key},
@@ -131,7 +131,7 @@ impl Compilation {
             self.compiled.failover.remove(&name);
         } else {
             self.remove_resource(&format!("external/{name}"));
-            self.put_service_resource(Resource::Endpoints(endpoints), service.is_only_imported);
+            self.put_endpoints(endpoints, service.is_only_imported);
             if self.compiled.failover.get(&name) != Some(&failover) {
                 self.compiled.failover.insert(name.clone(), failover);
             }
@@ -153,6 +153,18 @@ impl Compilation {
         } else {
             self.put_resource(resource);
         }
+    }
+
+    /// A service that runs in all clusters of a large mesh has mostly remote endpoints, and most readers want the local ones.
+    fn put_endpoints(&mut self, endpoints: Endpoints, is_only_imported: bool) {
+        let Endpoints { service, local, remote } = &endpoints;
+        if !is_only_imported && remote.len() <= local.len() {
+            return self.put_resource(Resource::Endpoints(endpoints));
+        }
+        let without_remote = || Endpoints { service: service.clone(), local: local.clone(), remote: BTreeMap::new() };
+        let abridged = (!local.is_empty()).then(without_remote).map(Resource::Endpoints);
+        let resource = Resource::Endpoints(endpoints);
+        self.compiled.resources.set_abridged(resource.key().into(), resource, abridged);
     }
 
     fn replace_clusterset(&mut self, name: &ServiceName, set: ClusterSet, is_only_imported: bool) {
