@@ -34,7 +34,8 @@ impl Entry {
     /// Decodes and validates an entry of a catalog that has this number of clusters.
     pub(super) fn read(bytes: &[u8], clusters: usize) -> Result<Self, InvalidSummary> {
         let mut entry = Self::decode(bytes)?;
-        entry.places.shrink_to_fit();
+        // The allocator ignores `shrink_to_fit` unless half of a block is unused. A copy has no spare capacity.
+        entry.places = entry.places.as_slice().to_vec();
         let is_valid = |place: &Place| {
             (place.cluster as usize) < clusters
                 && [place.traffic, place.withheld].iter().all(|part| (0.0..=1.0).contains(part))

@@ -78,6 +78,11 @@ impl<T> LwwMap<T> {
         }
         self.keys.remove(&*key);
         self.entries.insert(key, (version, value));
+        // Statements mostly arrive in the order of their keys, which leaves each node of a tree half empty. A tree that is
+        // built at once has full nodes.
+        if known.is_none() && self.entries.len().is_power_of_two() {
+            self.entries = std::mem::take(&mut self.entries).into_iter().collect();
+        }
         self.highest = self.highest.max(version);
         Outcome::Applied
     }
