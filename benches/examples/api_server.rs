@@ -27,8 +27,10 @@ use self::support::Mesh;
 
 /// Changes whose CPU time is averaged.
 const CHANGES: u32 = 40;
-/// Time between two changes, so that each is compiled by itself.
+/// Time after a change until control is asked whether it has compiled it.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The most times that it is asked for one change.
+const MAX_PAUSES: u32 = 150;
 /// Time over which the CPU time without changes is measured.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// Control has written all statuses once it uses fewer cores than this.
@@ -113,6 +115,7 @@ impl Arguments {
         if self.kubectl(&format!("-n bench get pod s{} --output name", self.services), &[]).is_ok() {
             return Ok(());
         }
+        eprintln!("Creating {} Services with their pods. That takes about a minute for each thousand.", self.services);
         let apply = "apply --server-side --force-conflicts --validate=false -f";
         let crds = std::fs::canonicalize(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/crds"))?;
         self.kubectl(&format!("{apply} {}", crds.display()), &[])?;
@@ -160,35 +163,58 @@ fn ready(is_ready: bool) -> Value {
     json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }})
 }
 
-/// Returns the CPU time that control needs for a change, less what it uses while nothing changes.
+/// Returns the CPU time that control needs for a change, less what it uses at rest and for this program's queries.
 fn cpu_of_change(control: &mut Process, admin: &Target, change: impl Fn(u32) -> Result<String>) -> Result<Duration> {
-    let idle_cores = wait_until_idle(control)?;
-    let (compiled, began, before) = (compilations(admin)?, Instant::now(), control.cpu()?);
+    let idle_cores = wait_until_idle(control, admin)?;
+    let query_seconds = cpu_of_query(control, admin)?;
+    let (mut compiled, began, before) = (compilations(admin)?, Instant::now(), control.cpu()?);
+    let mut queries = 0;
     for number in 0..CHANGES {
         change(number)?;
-        sleep(PAUSE);
+        // A busy API server reports a change late. Without waiting, control would compile it together with the next.
+        queries += wait_for_compilation(admin, &mut compiled)?;
     }
-    let used = control.cpu()? - before - idle_cores * began.elapsed().as_secs_f64();
-    let count = compilations(admin)? - compiled;
-    ensure!(
-        count >= CHANGES - 1,
-        "control has compiled {count} times for {CHANGES} changes, so some came together; repeat this on an idle machine"
-    );
+    let other_work = idle_cores * began.elapsed().as_secs_f64() + query_seconds * f64::from(queries);
+    let used = control.cpu()? - before - other_work;
     Ok(Duration::from_secs_f64(used.max(0.0)) / CHANGES)
 }
 
+/// Returns the CPU seconds that control needs to answer [`compilations`].
+fn cpu_of_query(control: &mut Process, admin: &Target) -> Result<f64> {
+    let before = control.cpu()?;
+    for _ in 0..CHANGES {
+        compilations(admin)?;
+    }
+    Ok((control.cpu()? - before) / f64::from(CHANGES))
+}
+
+/// Waits until the number of compilations exceeds `compiled`, and updates that. Returns the number of its queries.
+fn wait_for_compilation(admin: &Target, compiled: &mut u32) -> Result<u32> {
+    for queries in 1..=MAX_PAUSES {
+        sleep(PAUSE);
+        let count = compilations(admin)?;
+        if count > *compiled {
+            *compiled = count;
+            return Ok(queries);
+        }
+    }
+    bail!("control has not compiled a change within {:?}", PAUSE * MAX_PAUSES)
+}
+
 /// Returns the cores that control uses then.
-fn wait_until_idle(control: &mut Process) -> Result<f64> {
+fn wait_until_idle(control: &mut Process, admin: &Target) -> Result<f64> {
     for _ in 0..MAX_IDLE_CHECKS {
         let before = control.cpu()?;
         sleep(IDLE_TIME);
         control.check()?;
         let cores = (control.cpu()? - before) / IDLE_TIME.as_secs_f64();
-        if cores < IDLE_CORES {
+        // Control also rests while it waits for the first lists of a slow API server.
+        if cores < IDLE_CORES && compilations(admin).is_ok_and(|count| count > 0) {
             return Ok(cores);
         }
+        eprintln!("Waiting until control has written all statuses. It uses {cores:.3} cores.");
     }
-    bail!("control does not become idle")
+    bail!("control does not come to rest below {IDLE_CORES} cores; measure a release build")
 }
 
 fn compilations(admin: &Target) -> Result<u32> {
