@@ -6,6 +6,9 @@ use crate::support::{RunningMesh, prometheus};
 
 /// Part by which a value may grow and still count as the same. Allocators and databases do not return everything.
 const TOLERANCE: f64 = 0.15;
+/// The member's Raft log fills between two snapshots, and redb doubles a file that is full. So the size of the member's files
+/// swings by this factor without any leak.
+const MEMBER_FILES_SWING: u64 = 2;
 
 /// The values of one process.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,15 +50,16 @@ impl Usage {
         let mut grown = vec![];
         for ((cluster, name), before) in &self.0 {
             let after = after.0[&(cluster.clone(), name.clone())];
+            let swing_kb = if name == "federation" { before.files_kb * (MEMBER_FILES_SWING - 1) } else { 0 };
             let values = [
                 ("anonymous kB", before.anonymous_kb, after.anonymous_kb, 4096),
-                ("files kB", before.files_kb, after.files_kb, 256),
+                ("files kB", before.files_kb, after.files_kb, 256 + swing_kb),
                 ("series", before.series, after.series, 16),
             ];
             let cells = values.map(|(_, before, after, _)| format!("{before} → {after}"));
             println!("| {cluster} | {name} | {} |", cells.join(" | "));
             for (what, before, after, slack) in values {
-                if after as f64 > before as f64 * (1.0 + TOLERANCE) + f64::from(slack) {
+                if after as f64 > before as f64 * (1.0 + TOLERANCE) + slack as f64 {
                     grown.push(format!("{name} of {cluster}: {what} {before} → {after}"));
                 }
             }
