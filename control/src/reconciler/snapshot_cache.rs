@@ -2,6 +2,7 @@
 //! if its content changes, so a compilation without changes sends nothing to the proxies.
 
 mod bucket;
+mod client_kind;
 mod further;
 mod limit;
 mod snapshot;
@@ -26,10 +27,7 @@ pub use self::bucket::compat::{Audience, Difference};
 use self::limit::Limit;
 pub(super) use self::limit::MAX_RESOURCES;
 pub use self::{bucket::Bucket, snapshot::Snapshot};
-pub(crate) use self::{
-    bucket::{Changes, ClientKind},
-    stored::StoredResource,
-};
+pub(crate) use self::{bucket::Changes, client_kind::ClientKind, stored::StoredResource};
 
 /// A resource with its versions and encoding.
 #[derive(Debug)]
