@@ -3,147 +3,703 @@
 /**
  * The effect of a fault.
  */
-export type FaultLevel = "error" | "warning";
+export type FaultLevel =
+  /**
+   * The object is rejected.
+   */
+  | "error"
+  /**
+   * The object is accepted.
+   */
+  | "warning";
 /**
  * Whether an object is in force, worst first.
  */
-export type ConfigState = "rejected" | "waiting" | "in force";
+export type ConfigState =
+  /**
+   * It is invalid. Its last valid version, if any, is in force.
+   */
+  | "rejected"
+  /**
+   * It is valid, and does not have its full effect.
+   */
+  | "waiting"
+  /**
+   * It has no faults.
+   */
+  | "in force";
 /**
  * What an event is about.
  */
-export type EventKind = "health" | "failover" | "operation" | "policy" | "deploy" | "trust" | "federation" | "config";
+export type EventKind =
+  /**
+   * The health of a cluster or a link.
+   */
+  | "health"
+  /**
+   * The requests of a service have moved, or have nowhere to go.
+   */
+  | "failover"
+  /**
+   * A drain, an evacuation, a pin or a drill.
+   */
+  | "operation"
+  /**
+   * A policy was created, edited or deleted.
+   */
+  | "policy"
+  /**
+   * A new version of a service runs.
+   */
+  | "deploy"
+  /**
+   * A root certificate has changed.
+   */
+  | "trust"
+  /**
+   * A member or a join token.
+   */
+  | "federation"
+  /**
+   * Configuration is rejected.
+   */
+  | "config";
 /**
  * A severity, lowest first.
  */
-export type Level = "ok" | "info" | "notice" | "warning" | "critical";
+export type Level =
+  /**
+   * All is well.
+   */
+  | "ok"
+  /**
+   * A normal change.
+   */
+  | "info"
+  /**
+   * Planned work, or a recovery.
+   */
+  | "notice"
+  /**
+   * Something has failed, and requests are served.
+   */
+  | "warning"
+  /**
+   * Requests are lost.
+   */
+  | "critical";
 /**
  * What moves traffic.
  */
-export type ActivityKind = "failover" | "drain" | "evacuate" | "pin" | "drill";
+export type ActivityKind =
+  /**
+   * The mesh itself, after a failure.
+   */
+  | "failover"
+  /**
+   * A drain of a cluster.
+   */
+  | "drain"
+  /**
+   * A drain of one service in a cluster.
+   */
+  | "evacuate"
+  /**
+   * A pin of a service to a cluster.
+   */
+  | "pin"
+  /**
+   * A simulated failure of a cluster.
+   */
+  | "drill";
 /**
  * The role of a member in Raft.
  */
-export type MemberRole = "leader" | "voter" | "learner";
+export type MemberRole =
+  /**
+   * It orders the changes.
+   */
+  | "leader"
+  /**
+   * It votes.
+   */
+  | "voter"
+  /**
+   * It gets the log and does not vote.
+   */
+  | "learner";
 /**
  * What makes a request good.
  */
-export type ObjectiveKind = "availability" | "latency";
+export type ObjectiveKind =
+  /**
+   * It does not fail.
+   */
+  | "availability"
+  /**
+   * It is answered in time.
+   */
+  | "latency";
 /**
  * The state of an objective.
  */
-export type ObjectiveState = "ok" | "burning" | "unknown";
+export type ObjectiveState =
+  /**
+   * The error budget lasts.
+   */
+  | "ok"
+  /**
+   * The error budget is used too fast.
+   */
+  | "burning"
+  /**
+   * There were no requests.
+   */
+  | "unknown";
 /**
  * The state of a service, worst first.
  */
-export type ServiceState = "failing" | "degraded" | "failed over" | "recovering" | "draining" | "unknown" | "healthy";
+export type ServiceState =
+  /**
+   * Some clients have no cluster for it, or most requests fail.
+   */
+  | "failing"
+  /**
+   * More than 5 % of its requests fail, or its pods decline requests.
+   */
+  | "degraded"
+  /**
+   * Requests have left a cluster because of a failure.
+   */
+  | "failed over"
+  /**
+   * Requests return to a cluster.
+   */
+  | "recovering"
+  /**
+   * An operation moves requests off a cluster.
+   */
+  | "draining"
+  /**
+   * No cluster that has it reports.
+   */
+  | "unknown"
+  /**
+   * Requests go where its policy prefers.
+   */
+  | "healthy";
 /**
  * What operators have done to a cluster.
  */
-export type AdminState = "active" | "draining" | "drained";
+export type AdminState =
+  /**
+   * Nothing.
+   */
+  | "active"
+  /**
+   * Its traffic is being moved.
+   */
+  | "draining"
+  /**
+   * Its traffic has been moved, by a drain or a drill.
+   */
+  | "drained";
 /**
  * The health of a cluster.
  */
-export type Health = "healthy" | "recovering" | "degraded" | "unreachable" | "down" | "unknown";
+export type Health =
+  /**
+   * Its path and its heartbeats hold.
+   */
+  | "healthy"
+  /**
+   * It is back, and traffic returns gradually.
+   */
+  | "recovering"
+  /**
+   * It serves requests without its control plane or its federation member.
+   */
+  | "degraded"
+  /**
+   * The observer has no path to it, but it is not known to be down.
+   */
+  | "unreachable"
+  /**
+   * No cluster hears it.
+   */
+  | "down"
+  /**
+   * It has not been seen yet.
+   */
+  | "unknown";
 /**
  * The state of a link.
  */
-export type LinkState = "up" | "lost" | "unknown";
+export type LinkState =
+  /**
+   * A tunnel is up.
+   */
+  | "up"
+  /**
+   * No tunnel answers.
+   */
+  | "lost"
+  /**
+   * Its cluster does not report.
+   */
+  | "unknown";
 /**
  * Whether a cluster serves a public name.
  */
-export type PublicNameState = "serving" | "drained" | "failing" | "silent" | "unknown";
+export type PublicNameState =
+  /**
+   * Its ingress names itself, in at least some answers.
+   */
+  | "serving"
+  /**
+   * A drain or a drill has moved all of its visitors.
+   */
+  | "drained"
+  /**
+   * Its ingress cannot serve the host.
+   */
+  | "failing"
+  /**
+   * It is down, or none of its ingresses answers for the name.
+   */
+  | "silent"
+  /**
+   * Its control plane does not report. Its ingress may well serve.
+   */
+  | "unknown";
 /**
  * The kind of a problem. Causes come before their consequences.
  */
 export type ProblemKind =
+  /**
+   * The gateways of a cluster have new addresses, which no other cluster knows.
+   */
   | "addressChanged"
+  /**
+   * The disk of a control plane or a federation member is full.
+   */
   | "diskFull"
+  /**
+   * The other clusters have gone on without a cluster.
+   */
   | "takenOver"
+  /**
+   * A federation member has lost its state, although its cluster belongs to a mesh.
+   */
   | "lostMesh"
+  /**
+   * A cluster cannot start or join the mesh that its configuration names.
+   */
   | "joinFailing"
+  /**
+   * A copy of a cluster runs beside it.
+   */
   | "copied"
+  /**
+   * The clock of a cluster differs from the others.
+   */
   | "wrongClock"
+  /**
+   * The certificate authority of a cluster has expired.
+   */
   | "authorityExpired"
+  /**
+   * The certificates of a cluster have a root that the mesh does not know.
+   */
   | "reinstalled"
+  /**
+   * No gateway of a cluster is connected to its control plane.
+   */
   | "noGateway"
+  /**
+   * A cluster serves without its control plane or its federation member.
+   */
   | "degraded"
+  /**
+   * No tunnel to a cluster answers.
+   */
   | "noPath"
+  /**
+   * Clients need a service of another cluster, but neither cluster has an address, and none gives them transit.
+   */
   | "needsTransit"
+  /**
+   * A control plane has been silent for so long that the certificates of its cluster run out.
+   */
   | "certificatesExpiring"
+  /**
+   * Clients or servers do not read their streams.
+   */
   | "stalledStreams"
+  /**
+   * A link comes and goes.
+   */
   | "flapping"
+  /**
+   * The tunnels of a cluster arrive, but its published address does not answer.
+   */
   | "cannotDial"
+  /**
+   * UDP does not pass, in one direction or both.
+   */
   | "udpBlocked"
+  /**
+   * UDP carries far less than TCP.
+   */
   | "udpThrottled"
+  /**
+   * TCP does not pass.
+   */
   | "tcpBlocked"
+  /**
+   * A link drops large packets without saying so.
+   */
   | "largePacketsLost"
+  /**
+   * A third cluster carries the link.
+   */
   | "transit"
+  /**
+   * A link loses packets.
+   */
   | "packetLoss"
+  /**
+   * The round trip of a link is far above what it was.
+   */
   | "roundTripRose"
+  /**
+   * A link is full.
+   */
   | "congested"
+  /**
+   * A federation member is not connected, is excluded, or does not follow the log.
+   */
   | "notReplicating"
+  /**
+   * The states of two federation members have differed for some time.
+   */
   | "diverged"
+  /**
+   * The federation cannot commit changes.
+   */
   | "noQuorum"
+  /**
+   * No cluster serves a single-active service: its switchover is unfinished, or its active cluster is lost.
+   */
   | "noActiveCluster"
+  /**
+   * A single-active service may have two primaries: several clusters have ready endpoints, or were active at once.
+   */
   | "twoPrimaries"
+  /**
+   * A cluster may accept connections to a single-active service while it is a standby.
+   */
   | "standbyOpen"
+  /**
+   * Requests or connections keep going to a cluster that the constraints of their service rule out.
+   */
   | "residencyBroken"
+  /**
+   * Requests have moved to a cluster that lacks a guard of their service.
+   */
   | "unprotected"
+  /**
+   * A policy that protects something is invalid, so it does not apply as written.
+   */
   | "policyRejected"
+  /**
+   * A cluster cannot use the certificate authority or a revocation list in `cacerts`, or such a list has expired.
+   */
   | "authorityRefused"
+  /**
+   * A proxy cannot load or run something that should restrict requests.
+   */
   | "guardFailing"
+  /**
+   * A certificate of an ingress is missing, is not valid now, or does not cover its host.
+   */
   | "publicCertificateInvalid"
+  /**
+   * No listed cluster serves a public name.
+   */
   | "publicNameUnserved"
+  /**
+   * A listed cluster does not answer for a public zone, cannot serve one of its hosts, or has other values.
+   */
   | "publicNameDegraded"
+  /**
+   * A program keeps crashing, or a job has failed.
+   */
   | "programFailing"
+  /**
+   * An application has stopped answering, or its answers come after their callers have given up.
+   */
   | "hanging"
+  /**
+   * More requests wait for an application than it works on, so its sidecars decline some.
+   */
   | "overloaded"
+  /**
+   * A cluster answers requests for a service with errors, or sidecars decline requests because of errors.
+   */
   | "errors"
+  /**
+   * The proxies of a service deny a caller.
+   */
   | "denied"
+  /**
+   * An application answers a caller with 4xx.
+   */
   | "rejected"
+  /**
+   * Requests cannot spill to a cluster, because it denies or rejects them.
+   */
   | "spillRefused"
+  /**
+   * A service answers far more slowly than before, or than in other clusters.
+   */
   | "slow"
+  /**
+   * Requests have left a cluster because its endpoints are unready, fail or are slow.
+   */
   | "unhealthy"
+  /**
+   * The requests of a caller keep failing, and no other problem names their service.
+   */
   | "requestsFail"
+  /**
+   * The mesh has ended open connections.
+   */
   | "connectionsReset"
+  /**
+   * Clusters export one service with different ports.
+   */
   | "portsDiffer"
+  /**
+   * TCP carries a link, and the kernel of a gateway lacks BBR.
+   */
   | "noBbr"
+  /**
+   * A gateway is short of CPU time, and a heavy link of it has no lanes.
+   */
   | "gatewayBusy"
+  /**
+   * The certificate authority of a cluster expires within 30 days, and is in the last quarter of its life.
+   */
   | "authorityExpiring"
+  /**
+   * A certificate of an ingress is in the last sixth of its life.
+   */
   | "publicCertificateExpiring"
+  /**
+   * One of several clusters has the only vote.
+   */
   | "singleVoter"
+  /**
+   * A gateway waits to stop until another cluster reaches its successor.
+   */
   | "gatewayLeaving"
+  /**
+   * After a failover, a standby would fail requests that succeed today.
+   */
   | "standbyFails"
+  /**
+   * After a failover, a standby would admit requests that are refused today.
+   */
   | "standbyUnprotected"
+  /**
+   * A kind of a later release.
+   */
   | "other";
 /**
  * What an operation does.
  */
-export type OperationKind = "drain" | "evacuate" | "pin" | "drill";
+export type OperationKind =
+  /**
+   * Moves all traffic off a cluster.
+   */
+  | "drain"
+  /**
+   * Moves one service off a cluster.
+   */
+  | "evacuate"
+  /**
+   * Sends all requests for a service to one cluster.
+   */
+  | "pin"
+  /**
+   * Drains a cluster at once, and stops if requests fail.
+   */
+  | "drill";
 /**
  * The state of a program, worst first.
  */
-export type ProgramState = "failed" | "crashing" | "stopped" | "starting" | "running" | "completed" | "unknown";
+export type ProgramState =
+  /**
+   * It has ended with an error, and is not started again.
+   */
+  | "failed"
+  /**
+   * It ends with an error soon after each start, or its sidecar does.
+   */
+  | "crashing"
+  /**
+   * A user has killed it.
+   */
+  | "stopped"
+  /**
+   * It is about to start, or waits for the programs that it depends on.
+   */
+  | "starting"
+  /**
+   * It runs.
+   */
+  | "running"
+  /**
+   * It has done its work.
+   */
+  | "completed"
+  /**
+   * Its cluster does not report, or this is a state of a later release.
+   */
+  | "unknown";
 /**
  * The state of a scenario, of a service in it, or of a finding. The worst comes first.
  */
-export type ReadinessState = "loss" | "unprotected" | "unchecked" | "accepted" | "notice" | "ready";
+export type ReadinessState =
+  /**
+   * Requests that succeed today would fail.
+   */
+  | "loss"
+  /**
+   * Requests that are refused today would pass.
+   */
+  | "unprotected"
+  /**
+   * Something is not known.
+   */
+  | "unchecked"
+  /**
+   * There is a loss, which its owner has accepted.
+   */
+  | "accepted"
+  /**
+   * It is ready, with a remark such as a difference that may be intended.
+   */
+  | "notice"
+  /**
+   * It is ready.
+   */
+  | "ready";
 /**
  * What a forecast rests on. The worst comes first.
  */
-export type Grade = "fails" | "unknown" | "checked" | "proven";
+export type Grade =
+  /**
+   * Requests would fail, or would pass without a protection that they have today.
+   */
+  | "fails"
+  /**
+   * Nothing shows that the standby would serve the requests.
+   */
+  | "unknown"
+  /**
+   * The configuration would admit the calls, and no measurement speaks against it.
+   */
+  | "checked"
+  /**
+   * The standby has lately served the real calls.
+   */
+  | "proven";
 /**
  * How far a revision has come in a cluster.
  */
-export type RolloutState = "pending" | "waiting" | "progressing" | "succeeded" | "failed" | "aborted" | "unknown";
+export type RolloutState =
+  /**
+   * Its controller has not begun.
+   */
+  | "pending"
+  /**
+   * Its controller waits for permission.
+   */
+  | "waiting"
+  /**
+   * Its controller moves traffic to it.
+   */
+  | "progressing"
+  /**
+   * It was promoted.
+   */
+  | "succeeded"
+  /**
+   * It was rolled back.
+   */
+  | "failed"
+  /**
+   * It was rolled back because it has failed in another cluster.
+   */
+  | "aborted"
+  /**
+   * The cluster publishes no revision.
+   */
+  | "unknown";
 /**
  * The kind of a step.
  */
-export type HopKind = "client" | "name" | "decision" | "route" | "gateway" | "link" | "server" | "answer";
+export type HopKind =
+  /**
+   * The proxy of the client.
+   */
+  | "client"
+  /**
+   * The lookup of the service's name.
+   */
+  | "name"
+  /**
+   * The priorities of clusters, or a rate limit.
+   */
+  | "decision"
+  /**
+   * The route that matched.
+   */
+  | "route"
+  /**
+   * A connection through the gateways is opened, or taken from the pool.
+   */
+  | "gateway"
+  /**
+   * One way between two clusters, estimated as half the round trip of the tunnel.
+   */
+  | "link"
+  /**
+   * The endpoint with its proxy.
+   */
+  | "server"
+  /**
+   * The response, or the reason why there is none.
+   */
+  | "answer";
 /**
  * What a certificate of a trust bundle does.
  */
-export type RootRole = "signing" | "announced" | "retiring";
+export type RootRole =
+  /**
+   * It signs new certificates.
+   */
+  | "signing"
+  /**
+   * It signs once the other clusters have had time to accept it.
+   */
+  | "announced"
+  /**
+   * It is trusted until the certificates that it signed have expired.
+   */
+  | "retiring";
 
 /**
  * The body of each route.
@@ -551,6 +1107,8 @@ export interface Member {
   cluster: string;
   /**
    * True if the answering member has a session with it, or is this member.
+   *
+   * @default false
    */
   connected: boolean;
   /**
@@ -563,6 +1121,8 @@ export interface Member {
   operator: boolean;
   /**
    * Why it does not replicate, if the answering member knows a reason.
+   *
+   * @default null
    */
   problem: string | null;
   /**
@@ -645,6 +1205,8 @@ export interface Call {
   crossing: Crossing[];
   /**
    * What happens on its TCP connections. It is `null` if there are none, or if their proxies run a release up to 0.5.
+   *
+   * @default null
    */
   exchanges: Exchanges | null;
   /**
@@ -1104,6 +1666,8 @@ export interface Link {
   bytes_per_second: number | null;
   /**
    * What is wrong with it, the most harmful first.
+   *
+   * @default []
    */
   findings: LinkFinding[];
   /**
@@ -1136,14 +1700,20 @@ export interface Link {
   transport: string;
   /**
    * Why the transport is not QUIC; empty if it is.
+   *
+   * @default ""
    */
   transport_reason: string;
   /**
    * Since when it has this transport.
+   *
+   * @default null
    */
   transport_since_ms: number | null;
   /**
    * The cluster that gives transit.
+   *
+   * @default null
    */
   via: string | null;
 }
@@ -1254,6 +1824,8 @@ export interface Situation {
   level: Level;
   /**
    * The causes, the most fundamental first; at most 20.
+   *
+   * @default []
    */
   problems: Problem[];
 }
@@ -1290,6 +1862,8 @@ export interface Problem {
   /**
    * The pods that decline requests, if it is one pod, or up to three among more. Releases up to 0.3 send neither this
    * nor the next two fields.
+   *
+   * @default []
    */
   pods: string[];
   /**
@@ -1310,6 +1884,8 @@ export interface Problem {
   since_ms: number;
   /**
    * The part of the declined clients' requests that each other cluster has taken over, 0 to 1.
+   *
+   * @default {}
    */
   spilled: {
     [k: string]: number;
@@ -1320,6 +1896,8 @@ export interface Problem {
   text: string;
   /**
    * The zone, if it has all pods that decline requests.
+   *
+   * @default null
    */
   zone: string | null;
 }
@@ -1528,28 +2106,40 @@ export interface OperationStarted {
 export interface Program {
   /**
    * What its clients call, as `host:port`.
+   *
+   * @default []
    */
   addresses: string[];
   /**
    * Its cluster.
+   *
+   * @default ""
    */
   cluster: string;
   /**
    * How it has last ended, if it is crashing or has failed.
+   *
+   * @default null
    */
   failure: string | null;
   /**
    * Its unique name in its cluster.
+   *
+   * @default ""
    */
   name: string;
   /**
    * The service that it serves, as `namespace/name`; `null` if it has no ports.
+   *
+   * @default null
    */
   service: string | null;
   /**
    * Its state.
+   *
+   * @default "unknown"
    */
-  state: ProgramState & string;
+  state: ProgramState;
 }
 /**
  * What the loss of each cluster and of each region would do.
@@ -1590,6 +2180,8 @@ export interface ReadinessScenario {
   findings: ReadinessFinding[];
   /**
    * The worst grade among the services and the findings, apart from accepted losses. Releases up to 0.5 give none.
+   *
+   * @default null
    */
   grade: Grade | null;
   /**
@@ -1606,6 +2198,8 @@ export interface ReadinessScenario {
   state: ReadinessState;
   /**
    * The grade of each service that the scenario affects, by `namespace/name`.
+   *
+   * @default {}
    */
   verdicts: {
     [k: string]: Verdict;
@@ -1798,6 +2392,8 @@ export interface RolloutWait {
 export interface ServiceDetail {
   /**
    * What its clients call, as `host:port`. It is empty if no summary has the ports.
+   *
+   * @default []
    */
   addresses: string[];
   /**
@@ -1848,6 +2444,8 @@ export interface ServiceDetail {
   policy: string | null;
   /**
    * The programs that serve it. Pods are not listed.
+   *
+   * @default []
    */
   programs: Program[];
   /**
@@ -1872,6 +2470,8 @@ export interface ServiceDetail {
   state: ServiceState;
   /**
    * The calls to it and from it that use TCP, with their exchanges. `calls` has them too, without the exchanges.
+   *
+   * @default []
    */
   tcp_calls: Call[];
 }
@@ -1962,6 +2562,8 @@ export interface Place {
   limit_rps: number | null;
   /**
    * The connections and long streams that are open there.
+   *
+   * @default 0
    */
   open_connections: number;
   /**
@@ -1982,6 +2584,8 @@ export interface Place {
   share: number;
   /**
    * Those of them that another cluster had declined. `share` is before declines.
+   *
+   * @default 0
    */
   spilled_rps: number;
   /**
@@ -2203,6 +2807,8 @@ export interface ReadinessReport {
   findings: ReadinessFinding[];
   /**
    * The worst grade among the services and the findings, apart from accepted losses. Releases up to 0.5 give none.
+   *
+   * @default null
    */
   grade: Grade | null;
   /**
@@ -2215,6 +2821,8 @@ export interface ReadinessReport {
   state: ReadinessState;
   /**
    * The grade of each service that the scenario affects, by `namespace/name`.
+   *
+   * @default {}
    */
   verdicts: {
     [k: string]: Verdict;
@@ -2462,14 +3070,20 @@ export interface Usage {
 export interface Prices {
   /**
    * From one region to another.
+   *
+   * @default 0
    */
   between_regions: number;
   /**
    * For each crossing between two zones of a region.
+   *
+   * @default 0
    */
   between_zones: number;
   /**
    * The unit of all amounts.
+   *
+   * @default "USD"
    */
   currency: string;
 }

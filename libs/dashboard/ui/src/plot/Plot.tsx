@@ -22,7 +22,7 @@ const STEPS: Record<string, number> = {
 
 function Canvas({ drawing }: { drawing: Drawing }) {
   const [ref, width] = useWidth();
-  const plot = useRef<uPlot>();
+  const plot = useRef<uPlot | undefined>(undefined);
   const latest = useRef(drawing);
   const appearance = [isDark.value, ...drawing.lines.map((line) => line.colour)].join();
   latest.current = drawing;
