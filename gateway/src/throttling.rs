@@ -140,7 +140,7 @@ mod tests {
         for second in 0..seconds {
             let now = start + Duration::from_secs(second);
             let load = Load { direction: Direction::Download, bits_per_second: rates_at(second).quic };
-            if let Some(direction) = detector.observe(Some(load).filter(|_| detector.throttled.is_none()), now) {
+            if let Some(direction) = detector.observe(detector.throttled.is_none().then_some(load), now) {
                 detector.record(direction, Some(rates_at(second)), now);
                 measured.push(second);
             }

@@ -76,12 +76,13 @@ pub(crate) async fn admit_request(
     extensions: Option<&mut dyn Extensions>,
 ) -> Result<Permit, Box<Denial>> {
     let report = Report::new(worker, &arrival, record);
-    let deny = |denial: Denial| {
+    let deny = |denial: Box<Denial>| {
         report.denial(&denial.details);
-        Box::new(denial)
+        denial
     };
-    let policies =
-        arrival.check_peer(worker).map_err(|reason| deny(Denial::forbidden(&request.head, reason.details())))?;
+    let policies = arrival
+        .check_peer(worker)
+        .map_err(|reason| deny(Box::new(Denial::forbidden(&request.head, reason.details()))))?;
     let (mut passed, mut head) = (Passed::new(policies), Rc::clone(&request.head));
     if !passed.policies.passes_all() {
         let checks = Checks { worker, arrival: &arrival, report: Some(&report) };

@@ -125,7 +125,7 @@ impl Session {
     pub async fn run(self, mut batches: mpsc::UnboundedReceiver<Vec<SignedStatement>>) {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
         let mut unanswered = Vec::new();
-        for attempt in 0.. {
+        for attempt in 0..u64::MAX {
             // The first attempts may come before the real member knows the peer.
             if let Err(error) = self.serve(&mut batches, &mut unanswered).await
                 && attempt >= 10

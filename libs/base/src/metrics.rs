@@ -69,7 +69,6 @@ pub type Pieces = Box<dyn Iterator<Item = String> + Send>;
 const PIECE: usize = 64;
 
 /// Returns the text of metrics.
-#[must_use]
 pub fn pieces(families: Vec<MetricFamily>, format: Format) -> Pieces {
     Box::new(families.into_iter().flat_map(move |mut family| {
         let kind = match family.get_field_type() {

@@ -42,7 +42,7 @@ struct Counted(());
 impl Counted {
     fn new() -> Option<Self> {
         let count_up = |count| (count < MAX_STACKS).then_some(count + 1);
-        STACKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_up).ok()?;
+        STACKS.try_update(Ordering::Relaxed, Ordering::Relaxed, count_up).ok()?;
         Some(Self(()))
     }
 }

@@ -131,7 +131,7 @@ impl Allocation {
 
 /// Hashes `namespace/name` and the attempt with FNV-1a, folded to the free bits of [`CIDR`].
 fn hash_address(name: &ServiceName, attempt: u8) -> Ipv4Addr {
-    let text = name.namespace().bytes().chain([b'/']).chain(name.name().bytes()).chain([attempt]);
+    let text = name.namespace().bytes().chain(*b"/").chain(name.name().bytes()).chain([attempt]);
     fold(CIDR.0, fnv1a(text))
 }
 

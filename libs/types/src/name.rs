@@ -99,27 +99,39 @@ macro_rules! text_name {
 
 text_name!(
     /// A cluster's name: an RFC 1123 label, unique in the mesh.
-    ClusterName, "a cluster name", check_label
+    ClusterName,
+    "a cluster name",
+    check_label
 );
 text_name!(
     /// The parent domain of all trust domains of a mesh, such as `mesh.example`.
-    MeshDomain, "a mesh domain", check_domain
+    MeshDomain,
+    "a mesh domain",
+    check_domain
 );
 text_name!(
     /// A SPIFFE trust domain. A cluster's is `<cluster>.<mesh domain>`.
-    TrustDomain, "a trust domain", check_domain
+    TrustDomain,
+    "a trust domain",
+    check_domain
 );
 text_name!(
     /// The id of an endpoint: the name of its workload, unique in its cluster.
-    EndpointId, "an endpoint id", check_domain
+    EndpointId,
+    "an endpoint id",
+    check_domain
 );
 text_name!(
     /// The name of a pod within a headless Service: an RFC 1123 label.
-    Hostname, "a hostname", check_label
+    Hostname,
+    "a hostname",
+    check_label
 );
 text_name!(
     /// The DNS domain of a cluster, such as `cluster.local`. See [`cluster_domain`].
-    ClusterDomain, "a cluster domain", check_domain
+    ClusterDomain,
+    "a cluster domain",
+    check_domain
 );
 
 impl ClusterDomain {

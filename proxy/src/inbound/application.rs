@@ -67,7 +67,7 @@ impl Application {
         }
         // Replies from a loopback address cannot be routed to the client's.
         let dial =
-            Dial::application(to, worker.shared.application_source(), Some(client).filter(|_| !to.ip().is_loopback()));
+            Dial::application(to, worker.shared.application_source(), (!to.ip().is_loopback()).then_some(client));
         let config = &worker.shared.config;
         let dial = if config.call_from_pod_address { dial.without_loopback(config.application) } else { dial };
         let snapshot = worker.shared.snapshot.load();

@@ -130,7 +130,7 @@ impl Checks<'_> {
         request: &mut Request,
         record: &Record,
         mut extensions: Option<&mut dyn Extensions>,
-    ) -> Result<Rc<RequestHead>, Denial> {
+    ) -> Result<Rc<RequestHead>, Box<Denial>> {
         let policies = Arc::clone(&passed.policies);
         // An ingress has done this for its routes.
         if self.worker.shared.config.ingress.is_none() {
@@ -156,7 +156,7 @@ impl Checks<'_> {
             let mut extensions = extensions.take();
             if let Some(extensions) = &mut extensions {
                 let phase = if authenticator.is_some() { Phase::Authentication } else { Phase::Authorization };
-                extensions.run_until(phase, None, request).await.map_err(|denial| *denial)?;
+                extensions.run_until(phase, None, request).await?;
             }
             if position == 0 {
                 with_token = Some(Rc::clone(&request.head));
@@ -165,7 +165,7 @@ impl Checks<'_> {
                 self.authenticate(passed, position, authenticator, &mut request.head).await?;
                 if let Some(extensions) = extensions {
                     let claims = passed.claims.first().cloned();
-                    extensions.run_until(Phase::Authorization, claims, request).await.map_err(|denial| *denial)?;
+                    extensions.run_until(Phase::Authorization, claims, request).await?;
                     // A review runs no script, so it goes on from the head that they have left.
                     passed.keep(position, |heads| heads.authenticated = Some(Rc::clone(&request.head)));
                 }
@@ -185,7 +185,7 @@ impl Checks<'_> {
         engine: &Engine,
         request: &mut Request,
         record: &Record,
-    ) -> Result<(), Denial> {
+    ) -> Result<(), Box<Denial>> {
         let policies = Arc::clone(&passed.policies);
         for (provider, rule) in self.describe(passed, &request.head, |call| engine.providers(call)) {
             if passed.has_asked(provider) {
@@ -195,7 +195,7 @@ impl Checks<'_> {
                 Some(authorizer) => {
                     ext_authz::check_request(self.worker, authorizer, self.call(), request, record).await
                 }
-                None => Err(Denial::forbidden(&request.head, Verdict::Denied(rule).details())),
+                None => Err(Box::new(Denial::forbidden(&request.head, Verdict::Denied(rule).details()))),
             };
             let allowed = self.note_answer(passed, (provider, rule), answer)?;
             passed.decided_headers.extend(allowed.decided_headers);
@@ -247,7 +247,7 @@ impl Checks<'_> {
         stage: usize,
         authenticator: &Authenticator,
         head: &mut Rc<RequestHead>,
-    ) -> Result<(), Denial> {
+    ) -> Result<(), Box<Denial>> {
         // A token that has expired since the start of the request still counts.
         if let Some(authenticated) = passed.heads.get(stage).and_then(|heads| heads.authenticated.as_ref())
             && let Ok(claims) = authenticator.verify_again(head)
@@ -256,7 +256,7 @@ impl Checks<'_> {
             return Ok(());
         }
         if opens_tunnel(head) && !self.arrival.is_tcp_port {
-            return Err(Denial::forbidden(head, TUNNEL_DENIED));
+            return Err(Box::new(Denial::forbidden(head, TUNNEL_DENIED)));
         }
         let claims = authenticator.authenticate(head).await;
         passed.claims = claims.map_err(|rejection| jwt::denial(rejection, head, self.arrival.scheme))?;

@@ -34,10 +34,11 @@ pub(crate) async fn check_request(
     call: Call<'_>,
     request: &mut Request,
     record: &Record,
-) -> Result<Allowed, Denial> {
+) -> Result<Allowed, Box<Denial>> {
     let body = buffer::request_body(request, authorizer.body()).await.map_err(|(status, details)| {
         let text = status.canonical_reason().unwrap_or_default().as_bytes();
-        Denial { flag: None, ..denial(local_reply(&request.head, status.as_u16(), None, text), details) }
+        let response = local_reply(&request.head, status.as_u16(), None, text);
+        Denial { response, details: details.into(), flag: None }
     })?;
     if !request.head.headers.contains("x-request-id") {
         Rc::make_mut(&mut request.head).headers.append("x-request-id", &request_id(fastrand::u128(..)));
@@ -84,8 +85,8 @@ pub(crate) async fn check_connection(
     }
 }
 
-fn denial(response: Response, details: &str) -> Denial {
-    Denial { response, details: details.into(), flag: Some(ResponseFlag::UnauthorizedExternalService) }
+fn denial(response: Response, details: &str) -> Box<Denial> {
+    Box::new(Denial { response, details: details.into(), flag: Some(ResponseFlag::UnauthorizedExternalService) })
 }
 
 fn effect_of_failure(authorizer: &Authorizer) -> Effect {

@@ -30,7 +30,7 @@ pub(crate) async fn ask(
     record: &Record,
 ) -> Result<ResponseHeaders, Box<Denial>> {
     let call = Call { client: &arrival.client, destination: arrival.destination, scheme: arrival.scheme };
-    let allowed = ext_authz::check_request(worker, authorizer, call, request, record).await.map_err(Box::new)?;
+    let allowed = ext_authz::check_request(worker, authorizer, call, request, record).await?;
     let body = std::mem::replace(&mut request.body, Body::empty());
     request.body = trailers::without_fields(body, allowed.decided_headers);
     Ok(allowed.response_headers)

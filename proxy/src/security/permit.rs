@@ -75,7 +75,7 @@ impl Permit {
             let checks = Checks { worker, arrival: &call.arrival, report: None };
             let checked = checks.request(&mut passed, request, record, None).await;
             request.head = changed;
-            head = checked.map_err(Box::new)?;
+            head = checked?;
             let authorized = passed.last_authorized().unwrap_or(&head);
             for name in &passed.decided_headers {
                 let headers = &mut Rc::make_mut(&mut request.head).headers;

@@ -23,7 +23,7 @@ impl Default for Services {
 
 fn index_of(namespace: &str, name: &str) -> usize {
     // FNV-1a. Only control chooses the names, so nobody can fill one bucket.
-    let bytes = name.bytes().chain([b'.']).chain(namespace.bytes());
+    let bytes = name.bytes().chain(*b".").chain(namespace.bytes());
     let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     usize::try_from(hash ^ (hash >> 16)).unwrap_or_default() % BUCKETS
 }

@@ -156,7 +156,7 @@ impl UpstreamCluster {
         }
         if let Some(counters) = self.counters_of(worker) {
             // The load report may have taken the count meanwhile.
-            let _ = counters.demand.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
+            let _ = counters.demand.try_update(Ordering::Relaxed, Ordering::Relaxed, |count| count.checked_sub(1));
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use isthmus_http::Rewind;
 use isthmus_proxy::parsers::{ClientHello, parse_server_name, read_client_hello};
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs};
 use tokio::io::AsyncReadExt;
 
 use crate::target::Target;
@@ -33,7 +33,9 @@ async fn read(input: &[u8], cut: usize) -> Option<ClientHello> {
 }
 
 fn client_hello() -> Vec<u8> {
-    let mut config = ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
+    let mut config = builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
     config.alpn_protocols = vec![b"istio-h2".into(), b"istio".into(), b"h2".into()];
     let mut bytes = vec![];
     ClientConnection::new(Arc::new(config), NAME.try_into().unwrap()).unwrap().write_tls(&mut bytes).unwrap();

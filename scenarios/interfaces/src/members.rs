@@ -146,7 +146,7 @@ impl<'a> Description<'a> {
         let generics = self.scope.enter(&block.generics);
         let own_type = self.scope.of_type(&block.self_ty);
         self.scope.set_self((*block.self_ty).clone());
-        let Some((_, path, _)) = &block.trait_ else {
+        let Some((path, _)) = &block.trait_ else {
             let condition = if own_type.contains('<') { format!(" in {generics}{own_type}") } else { String::new() };
             self.associated_items(block, &condition);
             return own_type;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use proc_macro2::Span;
 use quote::{ToTokens, format_ident};
 use syn::{
-    FnArg, GenericArgument, GenericParam, Generics, Ident, Item, Lifetime, Path, PathArguments, ReturnType, Signature,
-    Type, TypeParamBound, WherePredicate, parse_quote,
+    FnArg, GenericArgument, GenericParam, Generics, Ident, Item, Lifetime, Path, PathArguments, Receiver, ReceiverKind,
+    ReturnType, Safety, Signature, Type, TypeParamBound, WherePredicate, parse_quote,
     visit_mut::{self, VisitMut},
 };
 
@@ -114,7 +114,7 @@ impl<'a> Scope<'a> {
         let inputs = function.inputs.iter().map(|input| match input {
             FnArg::Receiver(receiver) => {
                 let mut scope = Self { substitutes: BTreeMap::new(), ..scope.clone() };
-                scope.of_type(&receiver.ty).replace("Self", "self")
+                scope.of_type(&receiver_type(receiver)).replace("Self", "self")
             }
             FnArg::Typed(parameter) => scope.of_type(&parameter.ty),
         });
@@ -124,7 +124,7 @@ impl<'a> Scope<'a> {
             ReturnType::Type(_, output) => format!("->{}", scope.of_type(output)),
         };
         let asyncness = function.asyncness.map_or("", |_| "async ");
-        let unsafety = function.unsafety.map_or("", |_| "unsafe ");
+        let unsafety = if matches!(function.safety, Safety::Unsafe(_)) { "unsafe " } else { "" };
         format!("{asyncness}{unsafety}fn{generics}({inputs}){output}")
     }
 
@@ -153,7 +153,7 @@ impl<'a> Scope<'a> {
         }
         let mut scope = Scope::new(self.tree, module);
         for parameter in alias.generics.type_params() {
-            let mut default = parameter.default.clone();
+            let mut default = parameter.default.clone().map(|(_, default)| default);
             default.iter_mut().for_each(|default| scope.visit_type_mut(default));
             scope.substitutes.insert(parameter.ident.to_string(), types.next().or(default)?);
         }
@@ -217,4 +217,13 @@ impl VisitMut for Scope<'_> {
 
     /// The name of a macro is not a type or a module of the same name.
     fn visit_macro_mut(&mut self, _: &mut syn::Macro) {}
+}
+
+/// Returns the type that a parameter `self` has, such as `&Self` for `&self`.
+fn receiver_type(receiver: &Receiver) -> Type {
+    match &receiver.kind {
+        ReceiverKind::Reference(_, lifetime, mutability) => parse_quote!(&#lifetime #mutability Self),
+        ReceiverKind::Typed(_, written) => (**written).clone(),
+        _ => parse_quote!(Self),
+    }
 }

@@ -69,7 +69,7 @@ pub(super) fn symptoms(state: &State, requests: &Requests<'_>, cause: RootCause<
         is_news: cause.is_news,
         fails_entry: cause.fails_entry,
     };
-    (symptoms, Some(blame).filter(|_| !is_harmless))
+    (symptoms, (!is_harmless).then_some(blame))
 }
 
 /// Words a fault as if it were the service's own.

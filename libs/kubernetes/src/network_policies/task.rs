@@ -26,7 +26,6 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends each change of the policies until the drain, or `None` if no policy is left. `system` is the mesh's namespace.
-#[must_use]
 pub fn follow(
     client: Client,
     system: String,

@@ -239,7 +239,9 @@ impl HostTable {
     fn answer(&self, domain: &str, name: &Name, text: &str, record_type: RecordType) -> Answer {
         let node = match record_type {
             RecordType::SOA if text == domain => Node::Records(Vec::from_iter(records::soa(domain))),
-            RecordType::TXT if text == SCHEMA_VERSION_NAME => Node::Records(vec![records::schema_version(name)]),
+            RecordType::TXT if text == SCHEMA_VERSION_NAME => {
+                Node::Records(Vec::from_iter(records::schema_version(name)))
+            }
             _ if text == SCHEMA_VERSION_NAME => Node::Records(vec![]),
             _ => self.node(name, text, record_type),
         };

@@ -98,7 +98,7 @@ fn percent_decoded(text: &str) -> Vec<u8> {
     for part in parts {
         match part.split_at_checked(2).and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest))) {
             Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
+            None => bytes.extend("%".bytes().chain(part.bytes())),
         }
     }
     bytes

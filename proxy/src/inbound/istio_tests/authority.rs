@@ -18,7 +18,7 @@ use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertificateSigningRequestParams, CertifiedIssuer,
     DistinguishedName, ExtendedKeyUsagePurpose, IsCa, KeyPair, PublicKeyData, SanType,
 };
-use rustls::{ServerConfig, pki_types::PrivateKeyDer};
+use rustls::{ServerConfig, crypto::aws_lc_rs, pki_types::PrivateKeyDer};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -59,7 +59,9 @@ impl Authority {
         let key = rsa_key();
         let leaf = authority.sign(vec![SanType::DnsName("localhost".try_into().unwrap())], &key);
         let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-        let mut tls = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![leaf.into()], key).unwrap();
+        let builder = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let mut tls = builder.with_no_client_auth().with_single_cert(vec![leaf.into()], key).unwrap();
         tls.alpn_protocols = vec![grpc::ALPN.into()];
         let routes = tonic::service::Routes::new(IstioCertificateServiceServer::new(authority.clone()));
         tokio::spawn(grpc::serve(listener, Arc::new(tls), routes, Drain::new()));

@@ -110,7 +110,7 @@ impl AcceptQueue {
         loop {
             let closed = self.closed.notified();
             let add_one = |open| (open < limit).then_some(open + 1);
-            if self.open.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add_one).is_ok() {
+            if self.open.try_update(Ordering::SeqCst, Ordering::SeqCst, add_one).is_ok() {
                 return Slot(Arc::clone(self));
             }
             let _asking = self.ask();

@@ -156,8 +156,9 @@ async fn the_name_of_a_destination_decides_whether_requests_leave_the_cluster() 
 }
 
 fn client_hello(name: &'static str) -> Vec<u8> {
-    let mut config =
-        rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+    let mut config = builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
     config.max_fragment_size = Some(64);
     let (mut connection, mut hello) =
         (rustls::ClientConnection::new(Arc::new(config), name.try_into().unwrap()).unwrap(), vec![]);

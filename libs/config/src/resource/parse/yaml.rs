@@ -75,12 +75,18 @@ impl<'a> Builder<'a> {
             let (line, anchor) = (self.line(&span.start), event.anchor_id());
             check_depth(depth, line)?;
             let value = match event {
-                Event::Scalar(text, ScalarStyle::Plain, _, None) if is_null(&text, span.is_empty()) => Value::Null,
-                Event::Scalar(text, style, ..) => Value::Scalar { text, is_quoted: style != ScalarStyle::Plain },
-                Event::SequenceStart(..) => self.list(depth + 1)?,
-                Event::MappingStart(..) => self.mapping(depth + 1)?,
-                Event::Alias(id) => self.alias(id, depth, line)?,
-                Event::SequenceEnd | Event::MappingEnd => break,
+                Event::Scalar { value: text, style, tag, .. } => {
+                    let is_quoted = !matches!(style, ScalarStyle::Plain { .. });
+                    if !is_quoted && tag.is_none() && is_null(&text, span.is_empty()) {
+                        Value::Null
+                    } else {
+                        Value::Scalar { text, is_quoted }
+                    }
+                }
+                Event::SequenceStart { .. } => self.list(depth + 1)?,
+                Event::MappingStart { .. } => self.mapping(depth + 1)?,
+                Event::Alias { anchor_id, .. } => self.alias(anchor_id, depth, line)?,
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => break,
                 _ => continue,
             };
             let node = Node::new(line, value);

@@ -63,7 +63,7 @@ impl Index {
 
     /// Calls `visit` with lists that together have every condition that the request meets.
     pub(super) fn candidates(&self, request: &RequestHead<'_>, mut visit: impl FnMut(&[Position])) {
-        let (mut bytes, mut prefix) = (request.path_and_query().0.bytes().chain([b'/']), TextHash::default());
+        let (mut bytes, mut prefix) = (request.path_and_query().0.bytes().chain(*b"/"), TextHash::default());
         for is_used in &self.lengths {
             if *is_used && let Some(group) = self.groups.get(&prefix.0) {
                 group.candidates(request, &mut visit);

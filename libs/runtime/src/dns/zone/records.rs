@@ -56,8 +56,9 @@ pub(super) fn ptr(name: &Name, host: &str) -> Option<Record> {
     Some(Record::from_rdata(name.clone(), SERVICE_TTL, RData::PTR(PTR(absolute(host)?))))
 }
 
-pub(super) fn schema_version(name: &Name) -> Record {
-    Record::from_rdata(name.clone(), SERVICE_TTL, RData::TXT(TXT::new(vec![SCHEMA_VERSION.to_owned()])))
+pub(super) fn schema_version(name: &Name) -> Option<Record> {
+    let text = TXT::try_from(SCHEMA_VERSION.to_owned()).ok()?;
+    Some(Record::from_rdata(name.clone(), SERVICE_TTL, RData::TXT(text)))
 }
 
 /// Returns the record that limits how long a negative answer is cached (RFC 2308).
