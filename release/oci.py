@@ -32,7 +32,7 @@ class Reference:
     tag: str
 
     @staticmethod
-    def parse(text: str) -> "Reference":
+    def parse(text: str) -> Reference:
         match = REFERENCE.fullmatch(text)
         if not match:
             raise ReleaseError(f"--image {text} is not REGISTRY/NAME:TAG with a name in lower case, such as localhost/isthmus:1.")

@@ -34,7 +34,7 @@ class Checkout:
     programs: dict[str, Program]
 
     @staticmethod
-    def read() -> "Checkout":
+    def read() -> Checkout:
         files = changed_files()
         changes = checksum(ROOT, files) if files else None
         programs = {variable: read_program(variable) for variable in OVERRIDES if os.environ.get(variable)}

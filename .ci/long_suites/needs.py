@@ -5,7 +5,6 @@ import platform
 import shutil
 import socket
 import subprocess
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,7 +47,6 @@ def can_provide_releases() -> bool:
 
 
 RUST = Need("rust", "Rust from https://rustup.rs", lambda: shutil.which("cargo") is not None)
-PYTHON = Need("python", "Python 3.11", lambda: sys.version_info[:2] >= (3, 11))
 ROOT_ON_DEBIAN = Need("root", "root on Debian", lambda: os.geteuid() == 0 and shutil.which("apt-get") is not None)
 NAMESPACES = Need(
     "namespaces",

@@ -33,7 +33,7 @@ def read_process(directory: Path, marker: str) -> Process | None:
     try:
         # The name of the command may contain spaces and parentheses.
         state, parent, _group, session = (directory / "stat").read_bytes().rpartition(b")")[2].split()[:4]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if state == b"Z":
         return None

@@ -64,7 +64,7 @@ def read(file: Path) -> Result | None:
     try:
         fields = json.loads(file.read_text())
         return Result(**(fields | {"outcome": Outcome(fields["outcome"])}))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
 
 

@@ -9,7 +9,7 @@ from long_suites import needs
 from long_suites.needs import Need
 from long_suites.suite import Suite
 
-ON_DEBIAN = (needs.RUST, needs.PYTHON, needs.ROOT_ON_DEBIAN)
+ON_DEBIAN = (needs.RUST, needs.ROOT_ON_DEBIAN)
 WITH_NAMESPACES = (*ON_DEBIAN, needs.NAMESPACES)
 WITH_LINKS = (*WITH_NAMESPACES, needs.TUN)
 

@@ -21,7 +21,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       PYTHONUTF8: "1"
     steps:
       - uses: actions/checkout@v5
@@ -29,8 +29,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
-      - run: rustup toolchain install 1.95 --profile minimal --no-self-update
+          python-version-file: .python-version
+      - run: rustup toolchain install 1.100 --profile minimal --no-self-update
       # What is published is built without a cache; release.yml says why.
       - uses: ./.github/actions/cache
         if: inputs.profile != 'release'

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 300
     container:
       # The scripts install their tools from Debian, and the image needs programs that were linked with Debian's glibc.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests make network namespaces, and need an init process that reaps the daemons that they end.
       options: --privileged --init
     steps:
@@ -61,7 +61,7 @@ jobs:
     # .ci/long ends each suite after its own limit, which is shorter.
     timeout-minutes: 360
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Emulated links need network namespaces and TUN devices, and the kubelets of the test bed make cgroups. containerd cannot
       # stack its overlay on that of the container, so the test bed's state is in a volume.
       options: --privileged --init --cgroupns=host --volume /var/lib/testbed
@@ -87,7 +87,7 @@ jobs:
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -102,7 +102,7 @@ jobs:
   lua-on-arm64:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The scripts install their tools from Debian.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests make network namespaces, and need an init process that reaps the daemons that they end.
       options: --privileged --init
     steps:

@@ -31,7 +31,7 @@ class Lot:
         """Returns a number from 0 to 1."""
         return (mix((self.number + what) % MODULUS) >> 11) / (1 << 53)
 
-    def of_call(self, service: int, repetition: int) -> "Lot":
+    def of_call(self, service: int, repetition: int) -> Lot:
         return Lot(mix(self.number ^ (service << 32 | repetition << 16)))
 
     def size(self, has_long_tail: bool) -> float:

@@ -69,14 +69,14 @@ class Bounds:
     instructions: dict[str, dict[str, int]]
 
     @classmethod
-    def above(cls, counts: list[Count], toolchain: str) -> "Bounds":
+    def above(cls, counts: list[Count], toolchain: str) -> Bounds:
         instructions: dict[str, dict[str, int]] = {}
         for count in counts:
             instructions.setdefault(count.path.name, {})[count.role] = round(count.instructions * (1 + HEADROOM))
         return cls(toolchain, instructions)
 
     @classmethod
-    def read(cls, file: Path) -> "Bounds":
+    def read(cls, file: Path) -> Bounds:
         """Fails unless the file has a bound for each path and role."""
         try:
             stored = json.loads(file.read_text())

@@ -46,7 +46,7 @@ class Results:
         return json.dumps({**asdict(self), "ratios": self.ratios()}, indent=1)
 
     @staticmethod
-    def from_json(text: str) -> "Results":
+    def from_json(text: str) -> Results:
         saved = json.loads(text)
         return Results(saved["date"], saved["machine"], saved["version"], saved["seed"], [Cell(**cell) for cell in saved["cells"]])
 

@@ -58,7 +58,7 @@ class Connection:
         poller.add(sock, self.handle_readiness)
 
     @staticmethod
-    def to(poller: Poller, address: Address) -> "Connection":
+    def to(poller: Poller, address: Address) -> Connection:
         sock = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.AF_INET)
         if not isinstance(address, str):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

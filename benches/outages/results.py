@@ -85,7 +85,7 @@ class Results:
         return f'{{\n{others}  "cells": [\n{cells}\n  ]\n}}\n'
 
     @staticmethod
-    def from_json(text: str) -> "Results":
+    def from_json(text: str) -> Results:
         fields = json.loads(text)
         if fields["format"] != FORMAT:
             raise ValueError(f"its format is {fields['format']}, not {FORMAT}")

@@ -25,7 +25,7 @@ class Table:
     def text(self) -> str:
         lines = [[self.title, *self.head[1:]], *self.rows]
         widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-        return "\n".join("   ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+        return "\n".join("   ".join(map(str.ljust, line, widths, strict=True)).rstrip() for line in lines)
 
     def markdown(self) -> str:
         return "\n".join(f"| {' | '.join(line)} |" for line in [self.head, ["---"] * len(self.head), *self.rows])

@@ -15,7 +15,7 @@ class Query:
     # The labels that name a line.
     labels: tuple[str, ...]
 
-    def within(self, template: str) -> "Query":
+    def within(self, template: str) -> Query:
         return Query(template.format(self.expression), self.labels)
 
     def legend(self) -> str:

@@ -24,7 +24,7 @@ def entered(name: str) -> Iterator[None]:
 
 
 def enter(descriptor: int) -> None:
-    # `os.setns` needs Python 3.12.
+    # `os.setns` needs Python 3.12, and the virtual machines of the kernel suites have Debian's 3.11.
     if LIBC.setns(descriptor, CLONE_NEWNET):
         error = ctypes.get_errno()
         raise OSError(error, os.strerror(error))

@@ -38,7 +38,7 @@ class Pod:
                     return int((await reader.readuntil(b"\r\n\r\n")).split()[1])
         return NO_RESPONSE
 
-    async def serve(self, answer: Callable[["Pod"], Awaitable[int]]) -> None:
+    async def serve(self, answer: Callable[[Pod], Awaitable[int]]) -> None:
         async def converse(reader: Reader, writer: Writer) -> None:
             self.connections.add(writer)
             with contextlib.closing(writer), contextlib.suppress(*BROKEN, asyncio.CancelledError):

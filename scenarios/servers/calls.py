@@ -101,7 +101,7 @@ class Client:
         self.reuse = reuse
         self.connection = http.client.HTTPConnection(route.host)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
