@@ -144,7 +144,8 @@ pub fn load_text(path: &Path) -> Result<String, ConfigError> {
 /// # Errors
 /// [`ConfigError::Invalid`].
 pub fn parse_yaml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigError> {
-    let options = serde_saphyr::options! { strict_booleans: true };
+    // Templates often put quotes around numbers and booleans.
+    let options = serde_saphyr::options! { strict_booleans: true, coerce_quoted_scalars: true };
     serde_saphyr::from_str_with_options(text, options).map_err(|error| ConfigError::Invalid {
         file: path.to_owned(),
         line: error.location().map_or(0, |at| at.line()),
@@ -168,6 +169,12 @@ mod tests {
         let invalid = GOOD.replace("us-east\nlocality", "US_EAST\nlocality");
         let error = parse_yaml::<Common>(Path::new("f.yaml"), &invalid).unwrap_err().to_string();
         assert!(error.contains("US_EAST") && error.contains("a cluster name"), "{error}");
+    }
+
+    #[test]
+    fn numbers_and_booleans_may_have_quotes() {
+        let values: (u16, bool) = parse_yaml(Path::new("f"), "['8080', \"true\"]").unwrap();
+        assert_eq!(values, (8080, true));
     }
 
     #[test]

@@ -212,7 +212,8 @@ impl Values {
     /// Returns the field with the reason.
     pub fn from_mesh_yaml(text: &str) -> Result<Self, ValuesError> {
         let mut field = String::new();
-        let options = serde_saphyr::options! { strict_booleans: true };
+        // Helm's `--set-string` puts quotes around numbers and booleans.
+        let options = serde_saphyr::options! { strict_booleans: true, coerce_quoted_scalars: true };
         let parsed = serde_saphyr::with_deserializer_from_str_with_options(text, options, |deserializer| {
             serde_path_to_error::deserialize::<_, MeshYaml>(deserializer).map_err(|error| {
                 field = error.path().to_string();

@@ -64,7 +64,7 @@ pub(super) fn explain(text: &str, error: &serde_saphyr::Error) -> Mistake {
 
 fn reword(message: &str) -> String {
     // Compose has no section `ingress`, so an unknown key there is a slip of the pen.
-    let is_of_ingress = ["expected one of zone", "expected one of dns"].iter().any(|words| message.contains(words));
+    let is_of_ingress = ["expected one of `zone`", "expected `dns`"].iter().any(|words| message.contains(words));
     if let Some((key, _)) = message.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`'))
         && !is_of_ingress
         && let Some((_, advice)) = COMPOSE_KEYS.iter().find(|(keys, _)| keys.split(' ').any(|known| known == key))

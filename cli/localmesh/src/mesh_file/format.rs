@@ -47,8 +47,9 @@ pub(super) struct DnsEntry {
 impl Document {
     pub(super) fn parse(text: &str) -> Result<Self, Mistake> {
         // All programs may well share one anchor.
-        let budget = serde_saphyr::budget! { enforce_alias_anchor_ratio: false };
-        let options = serde_saphyr::options! { strict_booleans: true, budget: budget };
+        let budget = serde_saphyr::budget! { enforce_alias_anchor_ratio: false, max_nodes: 250_000 };
+        // As in Docker Compose, a number or a boolean may have quotes.
+        let options = serde_saphyr::options! { strict_booleans: true, coerce_quoted_scalars: true, budget: budget };
         let parsed = serde_saphyr::from_str_with_options(text, options);
         parsed.map(|Extensible(document)| document).map_err(|error| explain(text, &error))
     }

@@ -37,6 +37,12 @@ fn copies_are_spread_over_zones_and_commands_stay_as_written() {
 }
 
 #[test]
+fn a_number_may_have_quotes() {
+    let file = load(&VALID.replace("replicas: 3", "replicas: '3'")).unwrap();
+    assert_eq!(file.programs[0].copies.len(), 3);
+}
+
+#[test]
 fn an_ingress_in_every_cluster_does_not_bring_the_demo() {
     assert!(load(VALID).unwrap().plan(1).unwrap().clusters[0].ingress().is_none());
     for cluster in load(&format!("{VALID}ingress: true")).unwrap().plan(1).unwrap().clusters {

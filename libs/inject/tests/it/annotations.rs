@@ -227,6 +227,14 @@ fn values_are_read_from_their_section_and_errors_name_the_field() {
 }
 
 #[test]
+fn numbers_and_booleans_of_the_values_may_have_quotes() {
+    let text =
+        "injection: {mesh: mesh.example, cluster: us-east, proxy: {concurrency: '3', rewriteAppHTTPProbers: 'false'}}";
+    let proxy = Values::from_mesh_yaml(text).unwrap().proxy;
+    assert_eq!((proxy.concurrency, proxy.rewrite_probes), (Some(3), false));
+}
+
+#[test]
 fn the_template_gateway_makes_an_ingress_of_the_placeholder_once() {
     let mut pod = pod(&[("inject.istio.io/templates", "gateway")]);
     let resources = json!({ "limits": { "cpu": "2" } });
