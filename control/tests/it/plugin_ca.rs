@@ -37,7 +37,7 @@ fn ca_params(name: &str) -> CertificateParams {
 
 impl CaDirectory {
     fn new(number: u8) -> Self {
-        let (params, key) = (ca_params("Root CA"), KeyPair::generate().unwrap());
+        let (params, key) = (ca_params("Root CA"), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let pem = params.self_signed(&key).unwrap().pem();
         let cluster = TestCluster::new(number);
         let dir = cluster.path("cacerts");
@@ -53,7 +53,7 @@ impl CaDirectory {
 
     /// Replaces the files with a new intermediate CA of the same root.
     fn install_intermediate(&self) -> Certificate {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = ca_params("Intermediate CA").signed_by(&key, &self.root.1).unwrap();
         let (pem, root) = (certificate.pem(), self.root.0.clone());
         let chain = pem.clone() + &root;

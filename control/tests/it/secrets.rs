@@ -103,7 +103,8 @@ async fn a_mismatched_ca_key_is_an_error_and_a_deleted_secret_is_recreated() {
     let first = changed["body"]["root"].clone();
     // As in the Secret of an earlier release, which only the keys themselves can show to be wrong.
     changed.as_object_mut().unwrap().remove("checksum");
-    changed["body"]["key"] = STANDARD.encode(KeyPair::generate().unwrap().serialize_der()).into();
+    changed["body"]["key"] =
+        STANDARD.encode(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_der()).into();
     fixture.secrets.set_entry("isthmus-ca", ("authority.json", Some(changed.to_string().as_bytes())));
     let error = fixture.open().await.err().unwrap();
     assert!(

@@ -18,7 +18,7 @@ use rcgen::{CertificateParams, KeyPair, SanType};
 const NAME: &str = "spiffe://us-east.mesh.local/ns/isthmus-system/sa/federation";
 
 fn identity() -> Identity {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(NAME.try_into().unwrap())];
     let certificate = params.self_signed(&key).unwrap().der().clone();

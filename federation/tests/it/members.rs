@@ -67,14 +67,14 @@ struct Cluster {
 
 /// Returns the identities of the member, the gateway and control of a new cluster.
 fn identities(name: &str) -> [Identity; 3] {
-    let root_key = KeyPair::generate().unwrap();
+    let root_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut root = CertificateParams::default();
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     root.distinguished_name.push(DnType::CommonName, format!("root of {name}"));
     let root_certificate = root.self_signed(&root_key).unwrap().der().clone();
     let issuer = Issuer::new(root, root_key);
     ["federation", "gateway", "control"].map(|account| {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut leaf = CertificateParams::default();
         let id = format!("spiffe://{name}.mesh.local/ns/isthmus-system/sa/{account}");
         leaf.subject_alt_names = vec![SanType::URI(id.as_str().try_into().unwrap())];

@@ -316,8 +316,8 @@ fn certificate(key: &rcgen::KeyPair, name: &str) -> Vec<u8> {
 fn a_cluster_that_shares_a_ca_key_with_a_member_cannot_join() {
     let east = Cluster::new("east");
     let west = Cluster::new("west");
-    let one = rcgen::KeyPair::generate().unwrap();
-    let other = rcgen::KeyPair::generate().unwrap();
+    let one = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let other = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut state = State::default();
     let mut record = MemberRecord::decode(east.record(&east, 1).0.as_slice()).unwrap();
     record.roots = vec![certificate(&one, "east")];

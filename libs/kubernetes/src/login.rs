@@ -78,8 +78,8 @@ fn logins(client: &Client) -> Api<CertificateSigningRequest> {
 pub async fn create(client: &Client) -> Result<String, LoginError> {
     let secret = new_secret()?;
     // The API server wants a valid request. Its key is dropped.
-    let pem =
-        rcgen::KeyPair::generate().and_then(|key| rcgen::CertificateParams::default().serialize_request(&key)?.pem());
+    let pem = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .and_then(|key| rcgen::CertificateParams::default().serialize_request(&key)?.pem());
     let spec = CertificateSigningRequestSpec {
         request: ByteString(pem.map_err(|_| LoginError::Random)?.into_bytes()),
         signer_name: SIGNER.into(),

@@ -112,7 +112,7 @@ fn greedy_csr() -> Vec<u8> {
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning];
     params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    params.serialize_request(&KeyPair::generate().unwrap()).unwrap().der().to_vec()
+    params.serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().der().to_vec()
 }
 
 #[tokio::test]

@@ -160,7 +160,7 @@ fn an_error_names_the_secret_the_file_the_reason_and_the_remedy() {
         let error = error_with(KEY, Some(broken));
         assert!(error.contains("entry ca-key.pem: it contains no private key that can be read"), "{error}");
     }
-    for other in [KeyPair::generate().unwrap().serialize_pem().as_str(), EC_SEC1] {
+    for other in [KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem().as_str(), EC_SEC1] {
         let error = error_with(KEY, Some(other));
         assert!(error.contains("entry ca-key.pem: it is not the key of ca-cert.pem; provide the key"), "{error}");
     }

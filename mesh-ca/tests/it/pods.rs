@@ -170,7 +170,7 @@ async fn a_leaf_is_renewed_with_the_current_token_and_not_without_one() {
 async fn running_pods_trust_a_root_added_to_their_roots_file() {
     let cluster = Cluster::new(Duration::from_secs(2), vec![account()]);
     let identity = within_a_minute("an identity", enrol(&cluster.common, &cluster.drain)).await.unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let next = rcgen::CertificateParams::default().self_signed(&key).unwrap();
     let file = cluster.dir.path().join("roots.pem");
     let before = std::fs::read_to_string(&file).unwrap();

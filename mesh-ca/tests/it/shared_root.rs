@@ -17,7 +17,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 
 /// Returns a certificate that the holder of `authority` forged for `id`, with the chain to the root.
 fn forged_chain(authority: &Authority, id: &str) -> Vec<CertificateDer<'static>> {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let issuer = Issuer::from_ca_cert_pem(&authority.pem, KeyPair::from_pem(&authority.key).unwrap()).unwrap();
     let mut params = CertificateParams::default();
     params.subject_alt_names = vec![SanType::URI(id.try_into().unwrap())];

@@ -33,7 +33,7 @@ fn params(name: &str) -> CertificateParams {
 impl Authority {
     pub fn root(change: impl FnOnce(&mut CertificateParams)) -> Self {
         let mut params = params("Root CA");
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         change(&mut params);
         let pem = params.self_signed(&key).unwrap().pem();
         let text = key.serialize_pem();
@@ -42,7 +42,7 @@ impl Authority {
 
     /// Creates an intermediate certificate. All have the same name, because names do not distinguish them.
     pub fn intermediate(&self, change: impl FnOnce(&mut CertificateParams)) -> Self {
-        self.intermediate_with_key(KeyPair::generate().unwrap(), change)
+        self.intermediate_with_key(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), change)
     }
 
     pub fn intermediate_with_key(&self, key: KeyPair, change: impl FnOnce(&mut CertificateParams)) -> Self {

@@ -13,7 +13,7 @@ use crate::ca::CaSync;
 
 /// Writes the four files of a self-signed CA.
 fn write_self_signed(dir: &std::path::Path) {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let pem = params.self_signed(&key).unwrap().pem();
@@ -74,7 +74,7 @@ async fn a_new_ca_is_announced_then_signs_and_a_broken_one_changes_nothing() {
 async fn a_secret_that_cert_manager_renews_with_the_same_key_signs_without_an_announcement() {
     let (state, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (mesh, cluster) = ("mesh.test".parse().unwrap(), "east".parse().unwrap());
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let renew = || {
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);

@@ -180,7 +180,7 @@ impl Secrets {
 
 /// Returns the four files of a new self-signed CA.
 pub fn self_signed_ca() -> Entries {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let pem = params.self_signed(&key).unwrap().pem();

@@ -22,7 +22,7 @@ fn a_join_request_is_checked_and_is_answered_once_the_log_has_the_member() {
         token_id: "t".into(),
         secret: b"secret".to_vec(),
         federation_key: west.key.public(),
-        roots: vec![certificate(&rcgen::KeyPair::generate().unwrap(), "west")],
+        roots: vec![certificate(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), "west")],
         trust_domain: "west.mesh".into(),
         ..JoinRequest::default()
     };

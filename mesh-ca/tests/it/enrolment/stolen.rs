@@ -23,7 +23,7 @@ impl Cluster {
     /// Asks for a certificate with no other proof than this one.
     async fn renew(&self, leaf: &Leaf) -> Option<Leaf> {
         let identity = Identity::new(leaf.clone(), self.ca.trust_roots());
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let csr = CertificateParams::default().serialize_request(&key).unwrap().der().to_vec();
         let mut client = CertificateAuthorityClient::new(grpc::channel(&identity, self.address, AllowedPeers::Any));
         let answer = client.issue(IssueRequest { csr, ..IssueRequest::default() }).await.ok()?.into_inner();

@@ -95,7 +95,7 @@ impl Authority {
 
     /// Returns an identity for a client of the test. `name` is a SPIFFE ID without its scheme.
     pub(super) fn identity(&self, name: &str) -> IstioIdentity {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let leaf = Leaf::new(vec![self.sign(vec![uri(name)], &key).into()], &key.serialize_der()).unwrap();
         IstioIdentity::new(leaf, IstioRoots::new(&self.roots(), &self.settings().trust_domains))
     }

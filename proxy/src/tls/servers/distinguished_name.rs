@@ -113,7 +113,8 @@ mod tests {
         name.push(DnType::OrganizationalUnitName, r##"#a "q" \ <b>= "##);
         name.push(DnType::CommonName, "till\r\n7");
         name.push(DnType::CustomDnType(vec![2, 5, 4, 97]), "oi");
-        let certificate = parameters.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let certificate =
+            parameters.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap();
         let (_, parsed) = x509_parser::parse_x509_certificate(certificate.der()).unwrap();
         let wanted =
             r##"2.5.4.97=#0C026F69,CN=till\0D\0A7,OU=\#a \"q\" \\ \<b\>=\ ,O=Shops\, Inc.,L=K\C3\B6ln,ST=a\;b"##;

@@ -80,7 +80,7 @@ mod tests {
         params.distinguished_name.push(DnType::CommonName, name);
         params.use_authority_key_identifier_extension = true;
         params.is_ca = if name.contains('.') { IsCa::ExplicitNoCa } else { IsCa::Ca(BasicConstraints::Unconstrained) };
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         match issuer {
             Some(issuer) => CertifiedIssuer::signed_by(params, key, issuer).unwrap(),
             None => CertifiedIssuer::self_signed(params, key).unwrap(),

@@ -15,7 +15,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn generate() -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, format!("root {}", fastrand::u64(..)));
@@ -24,7 +24,7 @@ impl Authority {
     }
 
     pub fn issue(&self, cluster: &str, component: &str) -> Leaf {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let id = format!("spiffe://{cluster}.{MESH}/ns/isthmus-system/sa/{component}");
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::URI(id.as_str().try_into().unwrap())];

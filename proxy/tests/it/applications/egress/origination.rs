@@ -30,12 +30,13 @@ struct Servers {
 fn authority() -> CertifiedIssuer<'static, KeyPair> {
     let mut parameters = CertificateParams::default();
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap()
+    CertifiedIssuer::self_signed(parameters, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap()
 }
 
 impl Servers {
     async fn start(backend: SocketAddr) -> Self {
-        let (ca, key, files) = (authority(), KeyPair::generate().unwrap(), tempfile::tempdir().unwrap());
+        let (ca, key, files) =
+            (authority(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), tempfile::tempdir().unwrap());
         let leaf = CertificateParams::new([HOST.to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
         let texts = [ca.pem(), leaf.pem(), key.serialize_pem(), authority().pem(), String::new()];
         for (name, text) in ["ca.crt", "tls.crt", "tls.key", "other.crt", "empty"].into_iter().zip(texts) {

@@ -54,7 +54,7 @@ async fn negotiate(to: SocketAddr, client: &TlsConnector) -> String {
 
 #[tokio::test]
 async fn handshakes_end_as_in_envoy() {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = rcgen::CertificateParams::new(["a.test".to_owned()]).unwrap().self_signed(&key).unwrap();
     let clients = [&TLS12, &TLS13].map(|version| {
         let mut roots = RootCertStore::empty();
