@@ -49,7 +49,7 @@ pub fn add_server_headers(server: &ServerInfo, reply: &mut Reply) {
         ("x-served-zone", &server.zone),
     ];
     for (name, value) in headers {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             reply.headers_mut().insert(name, value);
         }
     }

@@ -98,6 +98,14 @@ pub struct Header {
     pub value: String,
 }
 
+impl Header {
+    /// Returns `None` if HTTP does not allow the name or the value.
+    pub(crate) fn parse(&self) -> Option<(HeaderName, HeaderValue)> {
+        // The kubelet also sends values that are not ASCII, which `from_str` would refuse.
+        Some((self.name.parse().ok()?, HeaderValue::from_bytes(self.value.as_bytes()).ok()?))
+    }
+}
+
 /// A TCP connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TcpSocket {
@@ -213,11 +221,8 @@ impl HttpGetAction {
     fn validate(&self) -> Result<(), String> {
         let path = self.path();
         path.parse::<PathAndQuery>().map_err(|error| format!("has the invalid path {path:?}: {error}"))?;
-        for Header { name, value } in &self.http_headers {
-            let is_valid = name.parse::<HeaderName>().is_ok() && value.parse::<HeaderValue>().is_ok();
-            if !is_valid {
-                return Err(format!("has the header {name:?} with an invalid name or value"));
-            }
+        if let Some(Header { name, .. }) = self.http_headers.iter().find(|header| header.parse().is_none()) {
+            return Err(format!("has the header {name:?} with an invalid name or value"));
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ mod redirect;
 use std::{io, net::SocketAddr, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Version, header};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     body::Incoming,
@@ -167,10 +167,8 @@ fn headers(get: &HttpGetAction, target: &ProbeTarget, to: SocketAddr, user_agent
     headers.insert(header::ACCEPT, HeaderValue::from_static("*/*"));
     headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     headers.extend(user_agent.map(|user_agent| (header::USER_AGENT, user_agent.clone())));
-    for Header { name, value } in &get.http_headers {
-        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse::<HeaderValue>())
-            && (target.sends_host_header || name != header::HOST)
-        {
+    for (name, value) in get.http_headers.iter().filter_map(Header::parse) {
+        if target.sends_host_header || name != header::HOST {
             headers.insert(name, value);
         }
     }

@@ -186,7 +186,7 @@ impl Client {
             Speaks::Http2 => request.uri(url),
             Speaks::Grpc => request.uri(url).header("content-type", "application/grpc"),
         };
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
         let exchange = self.exchange(request.body(body.boxed_unsync()).unwrap());
         tokio::time::timeout(TIMEOUT, exchange).await.unwrap().unwrap()
     }

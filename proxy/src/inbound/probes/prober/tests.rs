@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use http::HeaderName;
 use http_body_util::{Empty, StreamBody};
 use hyper::{body::Frame, service::service_fn};
 use isthmus_mesh::interception::InterceptionMode;
@@ -43,9 +44,11 @@ async fn probe_with_own_timeout(probe: &str, port: u16) -> Result<(), String> {
 /// Responds with the status in the path and redirects to the URL in the query, if the request has the headers that the
 /// kubelet sends.
 async fn respond<B>(request: Request<B>) -> Result<Response<Empty<Bytes>>, Infallible> {
-    let text = |name: &str| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let text = |name: &str| {
+        request.headers().get(name).and_then(|value| str::from_utf8(value.as_bytes()).ok()).unwrap_or_default()
+    };
     let host = request.uri().host().unwrap_or_else(|| text("host"));
-    let as_sent = host == "a.test" && text("x-probe") == "1" && text("user-agent") == "kube-probe/1.35";
+    let as_sent = host == "a.test" && text("x-probe") == "Zürich" && text("user-agent") == "kube-probe/1.35";
     let status = request.uri().path().trim_start_matches('/').parse().ok().filter(|_| as_sent);
     let mut response = Response::new(Empty::new());
     *response.status_mut() = status.unwrap_or(StatusCode::IM_A_TEAPOT);
@@ -59,7 +62,7 @@ async fn respond<B>(request: Request<B>) -> Result<Response<Empty<Bytes>>, Infal
 }
 
 const GET: &str = r#"{"httpGet": {"path": "STATUS", "port": PORT, "scheme": "SCHEME", "httpHeaders":
-    [{"name": "Host", "value": "a.test"}, {"name": "X-Probe", "value": "1"}]}}"#;
+    [{"name": "Host", "value": "a.test"}, {"name": "X-Probe", "value": "Zürich"}]}}"#;
 
 #[tokio::test]
 async fn http_probes_accept_what_the_kubelet_accepts_and_send_its_headers() {
