@@ -11,6 +11,8 @@ from scenarios.public_dns.shop import INGRESSES, Shop, cluster_at, dropping
 
 # After the TTL, new visitors must be served within this time.
 GRACE_SECONDS = 10
+# The health check judges a host when it is asked, whereas the name server does so twice a second.
+ANSWER_DELAY_SECONDS = 2
 
 
 @contextlib.contextmanager
@@ -90,8 +92,7 @@ def application_fails(shop: Shop) -> str:
         shop.publish(victim, "broken.default.svc.cluster.local")
         eventually("the health check fails", lambda: not shop.health_check(victim)["serving"])
         seconds = time.monotonic() - since
-        if victim in shop.named_by(victim):
-            raise Failed(f"{victim} fails its health check, and still names itself")
+        eventually(f"{victim} no longer names itself", lambda: victim not in shop.named_by(victim), ANSWER_DELAY_SECONDS)
         await_move(shop, visitors, address, time.monotonic())
         for cluster in others:
             shop.isthmus("cluster", "kill", cluster, "--only=ingress.sidecar")
