@@ -37,7 +37,8 @@ fn ca_params(name: &str) -> CertificateParams {
 
 impl CaDirectory {
     fn new(number: u8) -> Self {
-        let (params, key) = (ca_params("Root CA"), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+        let params = ca_params("Root CA");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let pem = params.self_signed(&key).unwrap().pem();
         let cluster = TestCluster::new(number);
         let dir = cluster.path("cacerts");

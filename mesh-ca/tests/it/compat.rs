@@ -19,9 +19,8 @@ fn issue_signs_a_certificate_request() {
     )
     .unwrap();
     let id = SpiffeId::system(ca.trust_domain(), "control").unwrap();
-    let request = CertificateParams::default()
-        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
-        .unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let request = CertificateParams::default().serialize_request(&key).unwrap();
     let chain: Vec<_> = ca.issue(&id, request.der(), None).unwrap().chain.into_iter().map(Into::into).collect();
     assert_eq!(tls::verify_chain(&ca.trust_roots(), &chain, SystemTime::now()).unwrap(), id);
 }

@@ -30,11 +30,8 @@ fn open(name: &str) -> (tempfile::TempDir, Ca) {
 
 fn csr() -> Vec<u8> {
     let params = rcgen::CertificateParams::default();
-    params
-        .serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
-        .unwrap()
-        .der()
-        .to_vec()
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    params.serialize_request(&key).unwrap().der().to_vec()
 }
 
 struct CaClient {

@@ -21,9 +21,8 @@ pub(crate) fn target() -> Target {
         Ca::open_or_create(&directory.path().join("ca"), &mesh, &"east".parse().unwrap(), Settings::default()).unwrap();
     let id: SpiffeId = "spiffe://east.mesh.test/ns/shop/sa/cart".parse().unwrap();
     let chain = ca.issue_local(&id).unwrap().certified.cert.clone();
-    let request = CertificateParams::new(["other.test".into()])
-        .unwrap()
-        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let request = CertificateParams::new(["other.test".into()]).unwrap().serialize_request(&key);
     let mut seeds: Vec<_> = chain.iter().chain(&ca.roots()).map(|der| der.to_vec()).collect();
     seeds.extend([request.unwrap().der().to_vec(), revocation_list()]);
     let (roots, now) = (ca.trust_roots(), SystemTime::now());
@@ -53,11 +52,6 @@ fn revocation_list() -> Vec<u8> {
         revoked_certs: vec![revoked],
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    list.signed_by(&Issuer::new(
-        CertificateParams::default(),
-        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
-    ))
-    .unwrap()
-    .der()
-    .to_vec()
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    list.signed_by(&Issuer::new(CertificateParams::default(), key)).unwrap().der().to_vec()
 }

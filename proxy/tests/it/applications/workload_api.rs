@@ -32,12 +32,8 @@ fn leaf(svid: &X509Svid) -> Leaf {
 fn revoking(mesh: &YamlMesh, leaf: &Leaf) -> Resource {
     let domain = leaf.spiffe.trust_domain();
     let ca = if domain == mesh.east.ca.trust_domain() { &mesh.east.ca } else { &mesh.west.ca };
-    let list = crl::revoke(
-        &ca.roots()[0],
-        &rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
-        2020,
-        &[&leaf.chain()[0]],
-    );
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let list = crl::revoke(&ca.roots()[0], &key, 2020, &[&leaf.chain()[0]]);
     let Resource::TrustBundles(mut trust) = Resource::clone(&mesh.compiled[0].resources["trust"]) else { panic!() };
     trust.roots.get_mut(domain).unwrap().push(format!("crl:{}", STANDARD.encode(list.der())));
     Resource::TrustBundles(trust)

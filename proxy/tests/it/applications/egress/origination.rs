@@ -35,8 +35,9 @@ fn authority() -> CertifiedIssuer<'static, KeyPair> {
 
 impl Servers {
     async fn start(backend: SocketAddr) -> Self {
-        let (ca, key, files) =
-            (authority(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), tempfile::tempdir().unwrap());
+        let ca = authority();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let files = tempfile::tempdir().unwrap();
         let leaf = CertificateParams::new([HOST.to_owned()]).unwrap().signed_by(&key, &ca).unwrap();
         let texts = [ca.pem(), leaf.pem(), key.serialize_pem(), authority().pem(), String::new()];
         for (name, text) in ["ca.crt", "tls.crt", "tls.key", "other.crt", "empty"].into_iter().zip(texts) {

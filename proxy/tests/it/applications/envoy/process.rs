@@ -119,10 +119,8 @@ pub fn http_chain(filter: Option<Value>, mode: &str) -> Value {
 /// Returns the TLS settings of `curl` and of `details`, which trust each other's self-signed certificates.
 fn tls_sockets() -> [Value; 2] {
     let [client, server] = ["curl", "details"].map(|account| {
-        let (key, mut params) = (
-            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
-            rcgen::CertificateParams::default(),
-        );
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let mut params = rcgen::CertificateParams::default();
         let id = format!("spiffe://east.mesh.test/ns/bookinfo/sa/{account}");
         params.subject_alt_names = vec![rcgen::SanType::URI(id.try_into().unwrap())];
         let [chain, key] = [params.self_signed(&key).unwrap().pem(), key.serialize_pem()];
