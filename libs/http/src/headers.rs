@@ -1,15 +1,11 @@
 //! The fields of a message, in their order and with the letter case that the sender used.
 
-use http::{HeaderMap, HeaderName, HeaderValue};
-
 /// The field by which a proxy names the client of a request (Envoy). Only the last proxy before a server sets it, so it
 /// never passes in trailers, which some servers add to the fields of the head.
 pub const CLIENT_CERTIFICATE: &str = "x-forwarded-client-cert";
 /// The header that tells an application whether the first client has used `http` or `https`.
 pub const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
-/// Fields that HTTP/2 forbids (RFC 9113, 8.2.2).
-const FORBIDDEN_IN_HTTP2: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
 /// The fields that a proxy usually adds to a message.
 const ADDED_FIELDS: usize = 4;
 /// Most fields are shorter than this.
@@ -139,29 +135,6 @@ impl Headers {
     fn value(&self, field: &Field) -> &[u8] {
         value_in(&self.text, field)
     }
-
-    /// Returns these fields and the additional ones for HTTP/2: in lower case, and without those that it forbids.
-    pub(crate) fn to_map(&self, additional: &[(&str, &[u8])]) -> HeaderMap {
-        let mut map = HeaderMap::with_capacity(self.fields.len() + ADDED_FIELDS);
-        let is_forbidden =
-            |name: &[u8]| FORBIDDEN_IN_HTTP2.iter().any(|forbidden| name.eq_ignore_ascii_case(forbidden.as_bytes()));
-        let additional = additional.iter().map(|(name, value)| (name.as_bytes(), *value));
-        for (name, value) in self.iter().filter(|(name, _)| !is_forbidden(name)).chain(additional) {
-            if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name), HeaderValue::from_bytes(value)) {
-                map.append(name, value);
-            }
-        }
-        map
-    }
-
-    /// Returns the fields of an HTTP/2 message.
-    pub(crate) fn from_map(map: &HeaderMap) -> Self {
-        let mut headers = Self::with_capacity(map.len());
-        for (name, value) in map {
-            headers.append(name.as_str(), value.as_bytes());
-        }
-        headers
-    }
 }
 
 impl std::fmt::Debug for Headers {
@@ -172,6 +145,7 @@ impl std::fmt::Debug for Headers {
 }
 
 /// Compares the name of a field with one in any letter case.
+#[inline]
 pub(crate) fn is_named(own: &[u8], name: &str) -> bool {
     own.len() == name.len() && own.eq_ignore_ascii_case(name.as_bytes())
 }

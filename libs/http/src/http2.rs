@@ -5,6 +5,7 @@ mod client;
 mod convert;
 mod cork;
 mod flow;
+mod header_map;
 mod inbox;
 mod meter;
 mod server;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
 use tokio::sync::oneshot;
 
-use super::{flow::Flow, inbox::Inbox};
+use super::{flow::Flow, header_map, inbox::Inbox};
 use crate::{
     Body, Headers,
     body::{Frame, Length, Polled, Stream},
@@ -48,7 +48,7 @@ impl Stream for Received {
         let trailers = ready!(inbox.poll_trailers(context));
         let trailers = trailers.map(|trailers| {
             trailers.map(|map| {
-                let mut trailers = Headers::from_map(&map);
+                let mut trailers = header_map::from_map(&map);
                 trailers.remove_spellings(CLIENT_CERTIFICATE);
                 Frame::Trailers(trailers)
             })
@@ -100,7 +100,7 @@ impl Sender {
                     self.waiting = self.follow(data);
                 }
                 Some(Ok(Frame::Trailers(trailers))) => {
-                    self.stream.send_trailers(trailers.to_map(&[])).map_err(|_| SendFailure::Peer)?;
+                    self.stream.send_trailers(header_map::to_map(trailers.iter())).map_err(|_| SendFailure::Peer)?;
                     self.is_complete = true;
                 }
                 Some(Err(error)) => {

@@ -21,11 +21,12 @@ use super::{
     convert,
     cork::Corked,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
+    header_map,
     meter::Metered,
     windows::Windows,
 };
 use crate::{
-    Body, Delivery, Exchange, Headers, RequestHead, Reset, Response, SendError, Transport,
+    Body, Delivery, Exchange, RequestHead, Reset, Response, SendError, Transport,
     body::{Polled, Stream},
     exchange::Interim,
     limits::MAX_HEADER_LIST,
@@ -246,7 +247,7 @@ impl Sending<'_> {
             self.upload_result = Some(result);
         }
         while let Poll::Ready(Some(Ok(interim))) = self.response.poll_informational(context) {
-            let headers = Headers::from_map(interim.headers());
+            let headers = header_map::from_map(interim.headers());
             self.exchange.receive_interim(Interim { status: interim.status(), headers });
         }
         if let Poll::Ready(received) = Pin::new(&mut self.response).poll(context) {

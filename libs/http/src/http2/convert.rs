@@ -2,7 +2,8 @@
 
 use http::{HeaderValue, Method, Request, Response as MapResponse, StatusCode, Uri, header, uri};
 
-use crate::{Headers, RequestHead, Response, Target, Version};
+use super::header_map;
+use crate::{Headers, RequestHead, Response, Target, Version, headers::is_named};
 
 /// Returns the head of a received request.
 pub(super) fn request_head<B>(request: &Request<B>) -> RequestHead {
@@ -42,7 +43,6 @@ pub(super) fn to_request(head: &RequestHead, additional: &[(&str, &[u8])]) -> Op
     if head.is_upgrade {
         return None;
     }
-    let mut fields = head.headers.to_map(additional);
     let mut parts = uri::Parts::default();
     if head.method == Method::CONNECT {
         parts.authority = Some(uri::Authority::try_from(head.target.as_bytes()).ok()?);
@@ -51,8 +51,8 @@ pub(super) fn to_request(head: &RequestHead, additional: &[(&str, &[u8])]) -> Op
         parts.authority = to_authority(head);
     }
     let mut request = Request::new(());
-    if parts.authority.is_some() {
-        fields.remove(header::HOST);
+    let has_authority = parts.authority.is_some();
+    if has_authority {
         if head.method != Method::CONNECT {
             parts.scheme = Some(head.scheme.clone().unwrap_or(uri::Scheme::HTTP));
         }
@@ -61,7 +61,9 @@ pub(super) fn to_request(head: &RequestHead, additional: &[(&str, &[u8])]) -> Op
     // Without an authority, h2 takes the request only as one of HTTP/1.1, and sends the field `host` as it is.
     *request.method_mut() = head.method.clone();
     *request.uri_mut() = Uri::from_parts(parts).ok()?;
-    *request.headers_mut() = fields;
+    let own = head.headers.iter().filter(|(name, _)| !(has_authority && is_named(name, "host")));
+    let additional = additional.iter().map(|(name, value)| (name.as_bytes(), *value));
+    *request.headers_mut() = header_map::to_map(own.chain(additional));
     Some(request)
 }
 
@@ -90,13 +92,13 @@ pub(super) fn to_response(status: StatusCode, headers: &Headers) -> MapResponse<
     let mut response = MapResponse::new(());
     *response.status_mut() = status;
     *response.version_mut() = http::Version::HTTP_2;
-    *response.headers_mut() = headers.to_map(&[]);
+    *response.headers_mut() = header_map::to_map(headers.iter());
     response
 }
 
 /// Returns a received response without its body.
 pub(super) fn response<B>(received: &MapResponse<B>) -> Response {
-    Response { headers: Headers::from_map(received.headers()), ..Response::new(received.status()) }
+    Response { headers: header_map::from_map(received.headers()), ..Response::new(received.status()) }
 }
 
 #[cfg(test)]
@@ -108,6 +110,20 @@ mod tests {
         let headers = Headers::new();
         let version = Version::Http11;
         can_carry(&RequestHead { method: Method::GET, target, version, scheme: None, headers, is_upgrade: false })
+    }
+
+    #[test]
+    fn the_host_becomes_the_authority_and_the_other_fields_keep_their_order() {
+        let mut headers = Headers::new();
+        for name in ["Host", "first", "second"] {
+            headers.append(name, b"shop");
+        }
+        let target = Target::new(b"/");
+        let version = Version::Http11;
+        let head = RequestHead { method: Method::GET, target, version, scheme: None, headers, is_upgrade: false };
+        let request = to_request(&head, &[("third", b"1")]).unwrap();
+        assert_eq!(request.uri(), "http://shop/");
+        assert_eq!(Vec::from_iter(request.headers().keys()), ["first", "second", "third"]);
     }
 
     /// `h2` reads `:path` with the same parser. The HTTP reference lists these limits, so it changes with this test.
