@@ -27,8 +27,10 @@ thread_local! {
 #[inline]
 #[expect(clippy::disallowed_methods, reason = "this is its replacement")]
 pub fn spawn<F: Future + 'static>(future: F) -> JoinHandle<F::Output> {
+    // If anything came before the allocation, the compiler would copy the future once more.
+    let future = Box::pin(future);
     let place = CURRENT.with_borrow(Option::clone).map(|slices| Place { slices, ticket: None });
-    tokio::task::spawn_local(Task { future: Box::pin(future), place })
+    tokio::task::spawn_local(Task { future, place })
 }
 
 /// Runs a `LocalSet` so that each poll returns once the tasks of [`spawn`] have taken `length`.

@@ -21,6 +21,8 @@ use crate::{
 
 /// The largest frame that peers take unless they allow more, with its header.
 const FRAME_SIZE: usize = (16 << 10) + 9;
+/// The first size of the buffer. It holds the frames of some small messages.
+const SMALL_BUFFER: usize = 4 << 10;
 /// The writes that [`Corked::admit_next_write`] lets pass until the peer reads again. Each side has one change of its
 /// settings on the way at most, and a call may come when it is not needed any more.
 const MAX_ADMITTED: u8 = 3;
@@ -93,13 +95,18 @@ impl<T: AsyncWrite + Unpin> Corked<T> {
 }
 
 impl<T> Shared<T> {
-    /// Lets the buffer grow in one step once it has a large frame, because each step copies all that it holds.
+    /// Lets the buffer grow in few steps, because each step copies all that it holds.
     fn make_room(&mut self, length: usize) {
         let needed = self.unsent.len() + length;
-        if needed > self.unsent.capacity() && needed >= FRAME_SIZE / 2 && !memory::is_spent() {
+        if needed <= self.unsent.capacity() || memory::is_spent() {
+            return;
+        }
+        if needed >= FRAME_SIZE / 2 {
             let mut larger = offset_buffer(needed.max(PIECE_SIZE + FRAME_SIZE));
             larger.extend_from_slice(&self.unsent);
             self.unsent = larger;
+        } else if self.unsent.is_empty() {
+            self.unsent = BytesMut::with_capacity(needed.max(SMALL_BUFFER));
         }
     }
 

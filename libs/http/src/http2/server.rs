@@ -1,13 +1,9 @@
 //! Serves a client that speaks HTTP/2.
 
-use std::{
-    pin::{Pin, pin},
-    rc::Rc,
-    task::Poll,
-    time::Duration,
-};
+use std::{pin::Pin, rc::Rc, task::Poll, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use h2::{Ping, PingPong, Reason, server::SendResponse};
 use http::Method;
 use tokio::sync::Notify;
@@ -35,11 +31,11 @@ const MIN_RESETS: u32 = 1000;
 const STREAM_COST: usize = 4 << 10;
 
 /// Serves the requests of a connection, each in a task of its own.
-pub(crate) async fn serve<S: Service + Clone + 'static>(
+pub(crate) async fn serve<S: Service>(
     transport: Rewind<Box<dyn Transport>>,
     service: S,
     settings: &Settings,
-    mut shutdown: Pin<&mut impl Future<Output = ()>>,
+    shutdown: Pin<&mut impl Future<Output = ()>>,
 ) {
     let options = service.http2_options();
     let in_range = |window: u32| window.clamp(MIN_WINDOW, CONNECTION_WINDOW);
@@ -71,8 +67,15 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
     let mut unanswered = options.pings.and_then(|(interval, timeout)| {
         Some(Box::pin(ping_until_unanswered(connection.ping_pong()?, interval, timeout)))
     });
-    let mut is_shutting_down = false;
     let last = Rc::new(Notify::new());
+    // This task wakes for each request and each response. The set polls its future only when that future was woken itself.
+    let mut ending = FuturesUnordered::new();
+    ending.push(async {
+        tokio::select! {
+            () = shutdown => {}
+            () = last.notified() => {}
+        }
+    });
     let client = Rc::default();
     loop {
         let accepting = std::future::poll_fn(|context| {
@@ -87,8 +90,7 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
         });
         let accepted = tokio::select! {
             accepted = accepting => accepted,
-            () = async { tokio::select! { () = &mut shutdown => {}, () = last.notified() => {} } }, if !is_shutting_down => {
-                is_shutting_down = true;
+            Some(()) = ending.next() => {
                 connection.graceful_shutdown();
                 continue;
             }
@@ -97,8 +99,13 @@ pub(crate) async fn serve<S: Service + Clone + 'static>(
             Some(Ok((request, respond))) => {
                 let head = convert::request_head(&request);
                 let body = Received::body(request.into_body(), &head.headers, &flow);
-                let request = Request { head: Rc::new(head), body, exchange: Exchange::on_http2(&client) };
-                crate::task::spawn(handle(service.clone(), request, respond, Rc::clone(&last)));
+                let method = head.method.clone();
+                let exchange = Exchange::on_http2(&client);
+                let request = Request { head: Rc::new(head), body, exchange: exchange.clone() };
+                // The future of a call has several KiB. With a box of its own it is not copied into the task, and a long
+                // response does not keep it.
+                let call = Box::into_pin(Box::write(Box::new_uninit(), service.call(request)));
+                crate::task::spawn(handle(call, method, exchange, respond, Rc::clone(&last)));
             }
             Some(Err(error)) => return tracing::debug!(%error, "an HTTP/2 connection ended with an error"),
             None => return,
@@ -117,11 +124,14 @@ async fn ping_until_unanswered(mut pings: PingPong, interval: Duration, timeout:
 }
 
 /// Answers one request.
-async fn handle<S: Service>(service: S, request: Request, mut respond: SendResponse<Bytes>, last: Rc<Notify>) {
+async fn handle(
+    mut call: Pin<Box<dyn Future<Output = Response>>>,
+    method: Method,
+    exchange: Exchange,
+    mut respond: SendResponse<Bytes>,
+    last: Rc<Notify>,
+) {
     let _charge = Charge::new(STREAM_COST);
-    let method = request.head.method.clone();
-    let exchange = request.exchange.clone();
-    let mut call = pin!(service.call(request));
     let response = std::future::poll_fn(|context| {
         let polled = call.as_mut().poll(context);
         while let Poll::Ready(interim) = exchange.poll_interim(context) {
@@ -133,7 +143,9 @@ async fn handle<S: Service>(service: S, request: Request, mut respond: SendRespo
             Poll::Pending => respond.poll_reset(context).map(|_| None),
         }
     });
-    let Some(response) = response.await else { return };
+    let response = response.await;
+    drop(call);
+    let Some(response) = response else { return };
     if response.is_last {
         last.notify_one();
     }
