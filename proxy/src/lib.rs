@@ -55,6 +55,7 @@ mod protocol;
 mod routing;
 mod run;
 mod security;
+mod seeded_map;
 mod snapshot;
 mod tasks;
 mod telemetry;

@@ -16,7 +16,7 @@ mod peer;
 pub(crate) mod remote;
 mod shared;
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc};
+use std::{cell::RefCell, rc::Rc};
 
 use futures_util::{
     FutureExt as _,
@@ -30,7 +30,7 @@ pub(crate) use self::{
     login::Login,
     peer::{Connected, Peer},
 };
-use crate::upstream::lifetime::max_idle;
+use crate::{seeded_map::SeededMap, upstream::lifetime::max_idle};
 
 /// New HTTP/2 connections that take no request, after which a request fails. The first may have met a restart.
 const MAX_UNUSABLE: usize = 2;
@@ -51,8 +51,8 @@ struct Http2Pool {
 /// The connections of a worker to the application, to local endpoints, and to destinations outside the mesh.
 #[derive(Default)]
 pub(crate) struct Pools {
-    http1: RefCell<HashMap<PoolKey, Rc<SharedPool>>>,
-    http2: RefCell<HashMap<PoolKey, Http2Pool>>,
+    http1: RefCell<SeededMap<PoolKey, Rc<SharedPool>>>,
+    http2: RefCell<SeededMap<PoolKey, Http2Pool>>,
 }
 
 impl Pools {

@@ -1,6 +1,6 @@
 //! Counts the records of one worker, as Telemetry objects say. It caches the series that the worker uses.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use isthmus_mesh::telemetry::{
     expression::Expression,
@@ -11,11 +11,14 @@ use super::{
     Metrics,
     label_set::{self, LabelSet},
 };
-use crate::telemetry::{
-    family::Group,
-    labels::GrpcStatus,
-    record::{Record, Reporter},
-    series::{Counter, OpenConnection, Series},
+use crate::{
+    seeded_map::SeededMap,
+    telemetry::{
+        family::Group,
+        labels::GrpcStatus,
+        record::{Record, Reporter},
+        series::{Counter, OpenConnection, Series},
+    },
 };
 
 /// Limit of a cache. When it is reached, the cache is cleared.
@@ -57,7 +60,7 @@ struct Cache {
     overrides: Arc<MetricOverrides>,
     /// The expressions of the group's tags. One that several metrics have is evaluated once.
     expressions: Vec<Expression>,
-    entries: HashMap<Key, Entry>,
+    entries: SeededMap<Key, Entry>,
     /// The entry of all records if the whole group is disabled.
     disabled: Option<Entry>,
 }
@@ -73,7 +76,7 @@ impl Cache {
         }
         let is_disabled = |metric: &Metric| overrides.metrics.get(metric).is_some_and(|change| change.disabled);
         let disabled = group.metrics().iter().all(is_disabled).then(Entry::default);
-        Self { overrides: Arc::clone(overrides), expressions, entries: HashMap::new(), disabled }
+        Self { overrides: Arc::clone(overrides), expressions, entries: SeededMap::default(), disabled }
     }
 
     fn entry(&mut self, metrics: &Metrics, group: Group, record: &Record) -> &mut Entry {

@@ -19,7 +19,7 @@ mod connection;
 mod hash_table;
 mod selection;
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, rc::Rc, sync::Arc, time::Duration};
 
 use isthmus_mesh::{
     model::{ConnectionPool, HashTableKind},
@@ -39,6 +39,7 @@ pub(crate) use self::{
 };
 use crate::{
     clock::now,
+    seeded_map::SeededMap,
     upstream::{
         endpoint_stats::EndpointStats,
         path::{PathChange, PathState},
@@ -91,7 +92,7 @@ pub(crate) struct ConnectionSet {
 
 /// The remote connections of a worker.
 #[derive(Default)]
-pub(crate) struct RemotePool(RefCell<HashMap<RemotePoolKey, ConnectionSet>>);
+pub(crate) struct RemotePool(RefCell<SeededMap<RemotePoolKey, ConnectionSet>>);
 
 impl RemotePool {
     /// Selects a connection for a request.
