@@ -4,4 +4,4 @@ pub mod call_limit;
 pub mod close_reason;
 pub mod fair_share;
 
-pub use isthmus_types::internal::certificate_fault;
+pub use isthmus_types::internal::{certificate_fault, lz77};

@@ -2,4 +2,5 @@
 
 pub mod certificate_fault;
 pub mod http_proxy;
+pub mod lz77;
 pub mod url;

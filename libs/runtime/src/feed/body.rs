@@ -1,11 +1,9 @@
 //! A resource as clients keep it. A sidecar has the resources of all services and reads few of them, so each is one small
 //! allocation: its key, and its JSON compressed.
 
-mod lz77;
-
 use std::{cmp::Ordering, fmt, sync::Arc};
 
-use isthmus_mesh::model::Resource;
+use isthmus_mesh::{internal::lz77, model::Resource};
 
 /// Ends the key. UTF-8 has no such byte.
 const END_OF_KEY: u8 = 0xff;

@@ -72,7 +72,9 @@ impl Positions {
     }
 }
 
-pub(super) fn compress(key: &[u8], json: &[u8]) -> Vec<u8> {
+/// Compresses JSON. `key` is a text that it is likely to repeat, and may be empty.
+#[must_use]
+pub fn compress(key: &[u8], json: &[u8]) -> Vec<u8> {
     let mut text = [DICTIONARY, key].concat();
     let mut positions = DICTIONARY_POSITIONS.clone();
     positions.extend(&text, DICTIONARY.len());
@@ -102,8 +104,9 @@ fn write_literals(output: &mut Vec<u8>, literals: &[u8]) {
     }
 }
 
-/// Returns `None` for bytes that [`compress`] did not write.
-pub(super) fn decompress(key: &[u8], mut compressed: &[u8]) -> Option<Vec<u8>> {
+/// Returns `None` for bytes that [`compress`] did not write with this key.
+#[must_use]
+pub fn decompress(key: &[u8], mut compressed: &[u8]) -> Option<Vec<u8>> {
     let mut text = [DICTIONARY, key].concat();
     let start = text.len();
     while let Some(token) = compressed.split_off_first() {
