@@ -48,8 +48,6 @@ def configuration(release: Release) -> dict[str, Any]:
             "PATH=/usr/local/bin:/usr/sbin",
             # The lock file of iptables, on a path that is writable even with a read-only root.
             "XTABLES_LOCKFILE=/dev/shm/xtables.lock",
-            # Keeps the unused receive buffers of tunnels out of memory (gateway/src/transport/udp.rs).
-            "MIMALLOC_ARENA_MAX_OBJECT_SIZE=4MiB",
         ],
         "Labels": {f"org.opencontainers.image.{name}": value for name, value in labels.items()},
     }

@@ -17,8 +17,15 @@ pub const VERSION: &str = env!("ISTHMUS_BUILD_VERSION");
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Larger allocations get fresh pages from the kernel, of which only the used ones become resident. The receive buffers
+/// of tunnels depend on that (`gateway::transport::udp`).
+#[cfg(target_os = "linux")]
+const MAX_REUSED_ALLOCATION_KIB: std::ffi::c_long = 4 << 10;
+
 /// Runs a program, and prints its error.
 pub fn run(program: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
+    #[cfg(target_os = "linux")]
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_max_object_size, MAX_REUSED_ALLOCATION_KIB);
     version::set_commit(env!("ISTHMUS_BUILD_COMMIT"));
     match use_named_cluster_domain().and_then(|()| program()) {
         Ok(()) => ExitCode::SUCCESS,

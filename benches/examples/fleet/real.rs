@@ -178,7 +178,7 @@ fn start_process(binary: &Path, directory: &Path, role: Role) -> Result<Process>
     let mut command = Command::new(binary);
     command.args([name, "--config"]).arg(directory.join(format!("{name}.yaml")));
     command.env(PARENT_PID_VAR, std::process::id().to_string());
-    // The image sets this too.
+    // Releases before 0.6.0 do not set this themselves, and get it from their image.
     command.env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
     let process = Process::start(name, directory, &mut command)?;
     eprintln!("process {} logs to {}", process.id(), process.log().display());

@@ -5,8 +5,8 @@
 //! the peer and is acknowledged, so full batches are joined here. They wait only while their connection keeps sending.
 //!
 //! Each dialled tunnel has 4.5 MB of receive buffers, most of which are never written. The allocator would fill reused
-//! memory with zeros, and so make all of it resident. `MIMALLOC_ARENA_MAX_OBJECT_SIZE=4MiB` makes it take fresh pages
-//! instead. With a lower threshold, busy connections would also fetch their buffers from the kernel.
+//! memory with zeros, and so make all of it resident. The program tells it to take fresh pages for allocations above
+//! 4 MiB instead. With a lower threshold, busy connections would also fetch their buffers from the kernel.
 
 mod batch;
 pub mod steering;

@@ -215,9 +215,7 @@ impl Spawner {
             .arg(process.role.subcommand())
             .arg("--config")
             .arg(self.state.process_config(&process.cluster, &process.name))
-            .env(PARENT_PID_VAR, std::process::id().to_string())
-            // Keeps the unused receive buffers of tunnels out of memory (gateway/src/transport/udp.rs).
-            .env("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
+            .env(PARENT_PID_VAR, std::process::id().to_string());
         command
     }
 }
