@@ -72,7 +72,7 @@ async fn await_endpoints(reconciler: &Handle, ready: u32) {
     let expected = format!(r#""usable":{ready}"#);
     let compiled = snapshots.wait_for(|snapshot| {
         let json = snapshot.as_ref().and_then(|snapshot| snapshot.slot("endpoints/shop/cart")?.json());
-        json.is_some_and(|json| String::from_utf8_lossy(json).contains(&expected))
+        json.is_some_and(|json| String::from_utf8_lossy(&json).contains(&expected))
     });
     let compiled = tokio::time::timeout(Duration::from_secs(60), compiled).await;
     assert!(matches!(compiled, Ok(Ok(_))), "the feed has no packed endpoints with {expected}");

@@ -30,28 +30,29 @@ pub(super) struct Encoding {
     pub(super) changed_at: u64,
     /// The version for clients: a hash of the JSON.
     pub(super) version: u64,
-    pub(super) json: Bytes,
+    /// `None`: the resource is packed, and has this JSON in less memory.
+    json: Option<Bytes>,
 }
 
 impl Encoding {
     fn new(json: Bytes, changed_at: u64) -> Self {
-        Self { changed_at, version: buckets::content_version(&json), json }
+        Self { changed_at, version: buckets::content_version(&json), json: Some(json) }
     }
 }
 
 impl StoredResource {
     /// Encodes a resource that is new in the snapshot with the version `changed_at`.
     pub(super) fn new(key: &Arc<str>, resource: &Slot<Arc<Resource>>, changed_at: u64) -> serde_json::Result<Self> {
-        let json = match resource.json() {
-            Some(json) => json.clone(),
-            None => encode_exactly(resource.get())?,
+        let whole = match resource.json() {
+            Some(json) => Encoding { json: None, ..Encoding::new(json, changed_at) },
+            None => Encoding::new(encode_exactly(resource.get())?, changed_at),
         };
         // The key tells the kind without unpacking.
         let for_gateways = if key.starts_with("endpoints/") { encode_for_gateways(resource)? } else { None };
         Ok(Self {
             key: Arc::clone(key),
             resource: resource.clone(),
-            whole: Encoding::new(json, changed_at),
+            whole,
             for_gateways: for_gateways.map(|json| Box::new(Encoding::new(json, changed_at))),
             versioned: OnceLock::new(),
         })
@@ -84,8 +85,13 @@ impl StoredResource {
 
     /// Returns the resource as it is sent to these clients.
     pub(super) fn to_wire(&self, clients: ClientKind) -> WireResource {
-        let Encoding { version, json, .. } = self.encoding(clients);
-        WireResource { key: self.key.to_string(), version: *version, body: json.clone() }
+        let encoding = self.encoding(clients);
+        WireResource { key: self.key.to_string(), version: encoding.version, body: self.json_of(encoding) }
+    }
+
+    #[expect(clippy::expect_used, reason = "`Self::new` leaves the JSON out only if the slot has it")]
+    fn json_of(&self, encoding: &Encoding) -> Bytes {
+        encoding.json.clone().or_else(|| self.resource.json()).expect("a resource has no JSON")
     }
 
     /// Lends the whole resource, which stays unpacked from then on.
@@ -94,13 +100,13 @@ impl StoredResource {
     }
 
     pub(super) fn to_versioned(&self, clients: ClientKind) -> Arc<VersionedResource> {
-        let Encoding { changed_at, version, json } = self.encoding(clients);
+        let encoding = self.encoding(clients);
         Arc::new(VersionedResource {
             key: Arc::clone(&self.key),
-            changed_at: *changed_at,
-            version: *version,
+            changed_at: encoding.changed_at,
+            version: encoding.version,
             resource: Arc::clone(self.resource.get()),
-            json: json.clone(),
+            json: self.json_of(encoding),
         })
     }
 }
@@ -113,7 +119,9 @@ fn encode_exactly(resource: &Resource) -> serde_json::Result<Bytes> {
 /// Returns the JSON for gateways, if it differs. They serve local endpoints only, so they get no others.
 fn encode_for_gateways(endpoints: &Slot<Arc<Resource>>) -> serde_json::Result<Option<Bytes>> {
     // Packed endpoints are mostly remote, and their abridged copy has just the local ones.
-    if let Some(local) = endpoints.json().and(endpoints.abridged()) {
+    if endpoints.as_plain().is_none()
+        && let Some(local) = endpoints.abridged()
+    {
         return encode_exactly(local).map(Some);
     }
     match &*endpoints.to_value() {

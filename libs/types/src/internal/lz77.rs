@@ -15,8 +15,10 @@
 
 use std::sync::LazyLock;
 
-/// What most resources have. Text that is missing here only costs memory.
+/// What most imports and resources have. Text that is missing here only costs memory.
 const DICTIONARY: &[u8] = concat!(
+    r#"{"properties":{"ipFamilies":["IPv4"],"ports":[{"name":"http","port":80,"protocol":"TCP"}]},"clusterset_ips":[""],"#,
+    r#""proxy_ips":[],"clusters":{"":{"ports":[],"is_ready":true}},"pods":[],"conflicts":[]}"#,
     r#"","local":[{"id":"","address":"10.:15006","locality":{"region":"","zone":""},"labels":{"app":"","#,
     r#""app.kubernetes.io/name":"","pod-template-hash":"","version":"v1"},"identity":"spiffe:///ns//sa/","weight":1,"#,
     r#""state":"ready","targets":{"80":8080}}],"remote":{"":[{"zone":"","identities":["spiffe://"],"usable":1,"total":1,"#,

@@ -1,7 +1,7 @@
-//! Values that a [`PersistentMap`] keeps as JSON until somebody asks for them.
+//! Values that a [`PersistentMap`] keeps as compressed JSON until somebody asks for them.
 //!
 //! A control plane in a large mesh compiles tens of thousands of imports that it never looks at again. With its maps and
-//! sets, each takes several times the memory of its JSON, which the feed needs anyway.
+//! sets, each takes several times the memory of its JSON, and most of that JSON is the names of its fields.
 //!
 //! The offered methods of the map lend a value, so they unpack it for as long as it stays in the map. That suits a lookup.
 //! Code that walks over all values or all changes uses the methods of this module, which leave the values packed.
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::PersistentMap;
+use crate::internal::lz77;
 
 /// The place of a value in a map. Clones share a packed value.
 #[derive(Clone, Debug)]
@@ -28,7 +29,8 @@ enum Form<V> {
 
 #[derive(Debug)]
 struct Packed<V> {
-    json: Bytes,
+    /// Equal values have equal bytes.
+    compressed: Box<[u8]>,
     /// The map's methods have no bounds by which they could parse a value.
     parse: fn(&[u8]) -> Option<V>,
     /// The value without its bulk, for the many readers that need only the rest.
@@ -38,9 +40,14 @@ struct Packed<V> {
 }
 
 impl<V> Packed<V> {
+    #[expect(clippy::expect_used, reason = "`Slot::packed` has compressed these bytes")]
+    fn json(&self) -> Vec<u8> {
+        lz77::decompress(&[], &self.compressed).expect("a packed value cannot be decompressed")
+    }
+
     #[expect(clippy::expect_used, reason = "`Slot::packed` has parsed the same bytes")]
     fn unpack(&self) -> V {
-        (self.parse)(&self.json).expect("a packed value cannot be parsed")
+        (self.parse)(&self.json()).expect("a packed value cannot be parsed")
     }
 }
 
@@ -90,15 +97,15 @@ impl<V> Slot<V> {
         }
     }
 
-    /// Returns the JSON if the value was stored packed.
-    pub fn json(&self) -> Option<&Bytes> {
+    /// Returns the JSON if the value was stored packed. Each call decompresses it.
+    pub fn json(&self) -> Option<Bytes> {
         match &self.0 {
             Form::Plain(_) => None,
-            Form::Packed(packed) => Some(&packed.json),
+            Form::Packed(packed) => Some(packed.json().into()),
         }
     }
 
-    /// Returns true if the value takes no memory but its JSON and its abridged copy.
+    /// Returns true if the value takes no memory but its compressed JSON and its abridged copy.
     pub fn is_only_json(&self) -> bool {
         matches!(&self.0, Form::Packed(packed) if packed.unpacked.get().is_none())
     }
@@ -125,8 +132,8 @@ impl<T: Serialize + DeserializeOwned + PartialEq> Slot<Arc<T>> {
         let is_exact = |json: &Vec<u8>| serde_json::from_slice::<T>(json).is_ok_and(|parsed| parsed == value);
         let Some(json) = serde_json::to_vec(&value).ok().filter(is_exact) else { return Self::plain(Arc::new(value)) };
         Self(Form::Packed(Arc::new(Packed {
-            // The encoder leaves up to half of its buffer unused.
-            json: Bytes::copy_from_slice(&json),
+            // A copy has no spare capacity.
+            compressed: lz77::compress(&[], &json).as_slice().into(),
             parse: |json| serde_json::from_slice(json).ok().map(Arc::new),
             abridged: abridged.map(Arc::new),
             unpacked: OnceLock::new(),
@@ -137,8 +144,8 @@ impl<T: Serialize + DeserializeOwned + PartialEq> Slot<Arc<T>> {
 impl<T: PartialEq> Slot<Arc<T>> {
     /// Compares two values, and packed ones by their JSON.
     pub(super) fn is_equal_to(&self, other: &Self) -> bool {
-        match (self.json(), other.json()) {
-            (Some(one), Some(other)) => one == other,
+        match (&self.0, &other.0) {
+            (Form::Packed(one), Form::Packed(other)) => one.compressed == other.compressed,
             _ => self.is_same_as(other, |one, other| Arc::ptr_eq(one, other) || one == other),
         }
     }
@@ -258,6 +265,15 @@ mod tests {
         new.set(1, Some("a".into()));
         assert!(new.slot(&1).unwrap().as_plain().is_some());
         assert_eq!(new.changes_since(&old, Arc::ptr_eq).count(), 0);
+    }
+
+    #[test]
+    fn a_packed_value_takes_less_than_its_json_and_gives_that_json_back() {
+        let value = vec!["spiffe://west.mesh.test/ns/shop/sa/cart".to_owned(); 100];
+        let json = serde_json::to_vec(&value).unwrap();
+        let slot = Slot::packed(value, None);
+        assert_eq!(slot.json().unwrap(), json);
+        assert!(matches!(&slot.0, Form::Packed(packed) if packed.compressed.len() < json.len() / 4));
     }
 
     #[test]
