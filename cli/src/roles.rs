@@ -32,6 +32,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
             if config.kubernetes.is_some() {
                 use_cluster_domain_of_pod();
             }
+            return_free_memory_at_once();
             process::prepare("control", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
                 Ok(isthmus_control::start(config, options, drain).await?)
@@ -40,6 +41,7 @@ pub fn run(role: RoleCommand) -> Result<()> {
         RoleCommand::Federation(args) => {
             let file = args.config.context("the option --config is missing")?;
             let config = load_config::<isthmus_federation::Config>(&file, load_yaml)?;
+            return_free_memory_at_once();
             process::prepare("federation", config.common.log.as_deref())?;
             run_until_drained(single_threaded_runtime()?, async |drain| {
                 Ok(isthmus_federation::run(config, drain).await?)
@@ -95,6 +97,12 @@ fn app_config_from_pod() -> Result<isthmus_demo::AppConfig> {
     let cluster = std::env::var("CLUSTER").unwrap_or_else(|_| "here".into());
     let config = isthmus_demo::AppConfig::from_pod_name(&name, cluster.parse()?)?;
     Ok(isthmus_demo::AppConfig { address: isthmus_runtime::listen::wildcard(), ..config })
+}
+
+/// By default the allocator keeps free pages for some seconds, and reuses them first. A few lasting objects then keep a
+/// whole page resident that a burst of work has filled. A proxy would pay for this setting with page faults in its requests.
+fn return_free_memory_at_once() {
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 0);
 }
 
 /// Returns a runtime for components that mostly wait.
