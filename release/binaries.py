@@ -1,18 +1,19 @@
 """Compiles or finds the two programs of an architecture, and strips copies of them for the artifacts."""
 
-import json
-import os
-import subprocess
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
 import elf
+import pgo
 from architectures import Architecture
+from cargo import CARGO, cargo_programs
 from checkout import ROOT, Release
 from commands import ReleaseError, Tool, run
 
 NAMES = ("isthmus", "isthmus-proxy")
-CARGO = Tool("cargo", installation="rustup toolchain install stable    # rustup is at https://rustup.rs")
+# The Cargo profile of released programs.
+RELEASE_PROFILE = "release-lto"
 # LuaJIT is built by its own Makefile.
 MAKE = Tool("make", package="make")
 
@@ -48,8 +49,15 @@ def find(folder: Path) -> Binaries:
     return Binaries(architectures.pop(), folder.resolve())
 
 
-def compilers(architecture: Architecture) -> list[Tool]:
+def is_profile_guided(architecture: Architecture, profile: str) -> bool:
+    """The training has to run the sidecar, and its counts are of no use for another architecture."""
+    return profile == RELEASE_PROFILE and architecture.is_native
+
+
+def compilers(architecture: Architecture, profile: str) -> list[Tool]:
     tools = [CARGO, MAKE, architecture.gcc]
+    if is_profile_guided(architecture, profile) and CARGO.is_installed():
+        tools += pgo.tools()
     if not architecture.is_native:
         tools.append(architecture.cross_libc)
     if not architecture.is_native and CARGO.is_installed():
@@ -58,25 +66,37 @@ def compilers(architecture: Architecture) -> list[Tool]:
     return tools
 
 
-def compile_for(architecture: Architecture, profile: str, *, portable: bool) -> Binaries:
-    """Programs that are not portable have packed relocations, which save memory but need the glibc of the image."""
-    options = ["--bins", "--profile", profile]
-    # A native build names no target, so that it shares its results with a plain `cargo build`.
-    if not architecture.is_native:
-        target = architecture.rust_target
-        options += ["--target", target, "--config", f'target.{target}.linker="{architecture.gcc.name}"']
-    return find(cargo_build(options, {"ISTHMUS_PORTABLE": "1" if portable else ""})[0].parent)
+class Compiler:
+    """Compiles the programs of one architecture. However often it does so, it trains the sidecar once."""
 
+    def __init__(self, architecture: Architecture, profile: str, work: Path) -> None:
+        self.architecture = architecture
+        self.profile = profile
+        self.work = work
+        self.counts: Path | None = None
 
-def cargo_build(options: list[str], variables: dict[str, str]) -> list[Path]:
-    """Returns the programs."""
-    # Cargo's messages say where the programs are, whatever its target directory. Its progress goes to the terminal.
-    command = ["cargo", "build", "--locked", "--package", "isthmus", "--message-format", "json-render-diagnostics"]
-    result = subprocess.run([*command, *options], cwd=ROOT, env=os.environ | variables, stdout=subprocess.PIPE)
-    if result.returncode != 0:
-        raise ReleaseError(f"`cargo build {' '.join(options)}` failed. Cargo's reason is above.")
-    messages = [json.loads(line) for line in result.stdout.splitlines()]
-    return [Path(message["executable"]) for message in messages if message.get("executable")]
+    def compile(self, *, portable: bool) -> Binaries:
+        """Programs that are not portable have packed relocations, which save memory but need the glibc of the image."""
+        variables = {"ISTHMUS_PORTABLE": "1" if portable else ""}
+        if not is_profile_guided(self.architecture, self.profile):
+            return find(self.build(["--bins"], variables).parent)
+        isthmus = self.build(["--bin", "isthmus"], variables)
+        self.counts = self.counts or pgo.train(isthmus, self.architecture, self.profile, self.work)
+        # Cargo leaves the two programs in different folders.
+        folder = self.work / "compiled"
+        folder.mkdir(exist_ok=True)
+        shutil.copy(isthmus, folder)
+        shutil.copy(pgo.compile_sidecar(self.counts, self.architecture, self.profile, variables), folder)
+        return find(folder)
+
+    def build(self, programs: list[str], variables: dict[str, str]) -> Path:
+        """Returns one of the programs."""
+        options = [*programs, "--profile", self.profile]
+        # A native build names no target, so that it shares its results with a plain `cargo build`.
+        if not self.architecture.is_native:
+            target = self.architecture.rust_target
+            options += ["--target", target, "--config", f'target.{target}.linker="{self.architecture.gcc.name}"']
+        return cargo_programs("build", options, variables)[0]
 
 
 def strip(binaries: Binaries, work: Path) -> Binaries:

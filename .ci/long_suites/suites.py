@@ -59,6 +59,7 @@ SUITES = [
     local_mesh("public-dns", "a public name through Unbound and BIND during failures, and its zone", "public-dns", 90, needs.TUN),
     local_mesh("http-proxy", "a host whose only way out is Tinyproxy", "http-proxy", 60, needs.TUN),
     Suite("instructions", "the instruction counts of the data path", "instructions", 90, ON_DEBIAN, override=None),
+    local_mesh("training", "the traffic that trains the compiler for a release", "training", 60),
     local_mesh("promises", "the guarantees on real processes, with 14 new seeds", "promises --seeds 14 --steps 20", 150),
     local_mesh(
         "promises-wan",

@@ -38,7 +38,9 @@ jobs:
           cache: false
       - name: Install the tools
         run: |
-          apt-get install -y -qq --no-install-recommends mmdebstrap gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+          apt-get install -y -qq --no-install-recommends mmdebstrap gcc-aarch64-linux-gnu libc6-dev-arm64-cross \
+            nghttp2-client bind9-dnsutils
+          rustup component add llvm-tools
           rustup target add aarch64-unknown-linux-gnu
           GOBIN=/usr/local/bin go install helm.sh/helm/v4/cmd/helm@v4.3.1
       - run: release/build --image "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
