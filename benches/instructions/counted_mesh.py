@@ -10,7 +10,8 @@ from typing import TypeVar
 
 from benches.instructions.callgrind import CountedProcess, counted
 from benches.instructions.slow_clock import SlowClock
-from scenarios.harness import EAST, WEST, Failed, JsonObject, LocalMesh, eventually, run
+from scenarios.harness import EAST, WEST, Failed, JsonObject, LocalMesh, eventually
+from scenarios.harness.load import resolve
 from scenarios.harness.metrics import scrape
 
 T = TypeVar("T")
@@ -134,10 +135,7 @@ class CountedMesh(LocalMesh):
     def service_address(self) -> str:
         """Asks the client's sidecar, which listens on the address that it returns."""
         client = next(proxy for proxy in self.proxies if proxy.counter.name == f"{CLIENT}.sidecar@{CLIENT_CLUSTER}")
-        answer = run(["dig", "+short", "+time=1", "+tries=1", f"@{client.address}", "-p", "15053", HOST]).strip()
-        if not re.fullmatch(r"127(\.\d+){3}", answer):
-            raise Failed(f"{client.counter.name} resolves {HOST} to {answer!r}, which is no loopback address")
-        return answer
+        return resolve(client.address, HOST)
 
     def check_tunnels(self) -> None:
         for gateway in (proxy for proxy in self.proxies if proxy.role == "gateways"):

@@ -2,21 +2,32 @@
 
 import contextlib
 import http.client
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+from scenarios.harness.commands import run
 from scenarios.harness.errors import Failed
 from scenarios.harness.local_mesh import PROXY_PORT
 from scenarios.harness.manifests import NAMESPACE
 from scenarios.harness.waiting import holds_within
 
 SERVICE_PORT = 9080
+DNS_PORT = 15053
 
 
 def host_of(service: str) -> str:
     return f"{service}.{NAMESPACE}.svc.clusterset.local:{SERVICE_PORT}"
+
+
+def resolve(proxy: str, host: str) -> str:
+    """Returns the address at which this sidecar serves a host. Needs dig."""
+    answer = run(["dig", "+short", "+time=1", "+tries=1", f"@{proxy}", "-p", str(DNS_PORT), host]).strip()
+    if not re.fullmatch(r"127(\.\d+){3}", answer):
+        raise Failed(f"the sidecar at {proxy} resolves {host} to {answer!r}, which is no loopback address")
+    return answer
 
 
 @contextlib.contextmanager
