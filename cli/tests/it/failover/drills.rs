@@ -113,9 +113,10 @@ fn drill_is_aborted_when_an_objective_is_missed(mesh: &TestMesh) {
     let objective = "metadata:\n  annotations: {isthmus.dev/slo-latency: 99% within 1s}\n";
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replacen("metadata:\n", objective, 1)).unwrap();
     dashboard::wait_for_objective_of_echo("http://127.231.1.1:15070/");
-    let slow_requests =
-        || std::thread::scope(|scope| (0..20).for_each(|_| drop(scope.spawn(|| send("/delay/1050", 200, 1)))));
-    assert_contains(&aborted_drill(mesh, "2h", slow_requests), &["bookinfo/echo: the burn rate of the SLO"]);
+    // One request at a time uses the connection that is open. Several would each open one, and on a busy machine those
+    // miss the gateways' time for an answer. The drill counts such attempts as errors, and would stop for them.
+    let slow_request = || send("/delay/1050", 200, 1);
+    assert_contains(&aborted_drill(mesh, "2h", slow_request), &["bookinfo/echo: the burn rate of the SLO"]);
 }
 
 fn drill_is_aborted_when_requests_fail(mesh: &TestMesh) {
