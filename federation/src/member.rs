@@ -271,7 +271,7 @@ impl Member {
         let mut metrics = raft.metrics();
         loop {
             if let Err(fatal) = &metrics.borrow_watched().running_state {
-                return root_cause(fatal);
+                return without_type_name(&root_cause(fatal)).to_owned();
             }
             if metrics.changed().await.is_err() {
                 return "raft ended".into();
@@ -282,4 +282,24 @@ impl Member {
 
 fn raft_metrics(raft: &Raft) -> openraft::RaftMetrics<TypeConfig> {
     raft.metrics().borrow_watched().clone()
+}
+
+/// openraft puts the Rust type of a storage error before its message, which tells a user nothing.
+fn without_type_name(message: &str) -> &str {
+    match message.split_once(": ") {
+        Some((name, rest)) if name.contains("::") && !name.contains(' ') => rest,
+        _ => message,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_storage_error_loses_only_its_rust_type() {
+        let full = openraft::AnyError::new(&std::io::Error::other("I/O error: No space left on device"));
+        assert_eq!(without_type_name(&full.to_string()), "I/O error: No space left on device");
+        assert_eq!(without_type_name("cannot reach [::1]:15012: refused"), "cannot reach [::1]:15012: refused");
+    }
 }
