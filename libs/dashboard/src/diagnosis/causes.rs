@@ -29,7 +29,7 @@ use self::{
     history::History,
     roles::Roles,
 };
-use super::deviations::Call;
+use super::{deviations::Call, latency};
 use crate::{api::overview::ChainHop, state::State};
 
 /// A service that makes calls is blamed only after a second window, in which the results of these calls have arrived.
@@ -245,9 +245,13 @@ impl<'a, 'g> Family<'a, 'g> {
         }
     }
 
+    /// The distance of one caller does not excuse a service that is slow for another.
     fn is_distance(&self, state: &State, end: Key<'a>) -> bool {
-        let is_far = |call: &Call<'_>| super::latency::is_distance(state, *call);
-        self.graph.harms.get(&end).is_some_and(|harm| harm.is_only_slow() && harm.leading().iter().any(is_far))
+        let Some(harm) = self.graph.harms.get(&end).filter(|harm| harm.is_only_slow()) else { return false };
+        let is_far = |call: &Call<'_>| latency::is_distance(state, *call);
+        let is_slow = |call: &Call<'_>| call.deviation.is_active() && latency::is_slow(state, *call);
+        let calls = harm.leading();
+        calls.iter().any(is_far) && !calls.iter().any(is_slow)
     }
 
     /// Returns the victim with which the chain begins. `None`: the cause harms no other service.

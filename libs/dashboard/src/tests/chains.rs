@@ -76,6 +76,19 @@ fn a_small_delay_of_a_callee_does_not_excuse_a_large_one_of_its_caller() {
 }
 
 #[test]
+fn the_distance_of_a_caller_that_has_moved_does_not_excuse_a_service_that_is_slow_for_another() {
+    let pages = |leaf_ms, batch: Call| {
+        let leaf = call("front", "ratings", 30).to("eu-west-1").taking(leaf_ms);
+        [call("visitors", "front", 30).taking(leaf_ms), leaf, batch]
+    };
+    let mut story = Story::after(&pages(60, call("batch", "ratings", 30)));
+    let moved = || call("batch", "ratings", 30).to("eu-west-1").taking(60);
+    assert_eq!(story.windows(6, &pages(60, moved())).headline, HEALTHY);
+    let situation = story.windows(4, &pages(900, moved()));
+    assert_eq!(situation.headline, "shop/ratings is slow. shop/front is affected too.");
+}
+
+#[test]
 fn a_store_is_named_whether_its_clients_give_up_or_wait_or_lose_their_connections() {
     let store = |begun, answered| queries("cart", "store", begun, answered);
     for (first, later, kind) in [

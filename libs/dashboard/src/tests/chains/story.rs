@@ -14,6 +14,8 @@ use crate::{
 };
 
 const EAST: &str = "us-east-1";
+/// Between any two clusters.
+const ROUND_TRIP_MS: f64 = 50.0;
 
 /// The requests of one window.
 #[derive(Clone)]
@@ -134,6 +136,9 @@ impl Story {
         let traffic = Part::new(traffic);
         run(&mut self.sample, 5, |from, summary| {
             summary.traffic = if from == 1 { traffic.clone() } else { Part::default() };
+            let mut status = (*summary.status).clone();
+            status.peers.values_mut().for_each(|peer| peer.link.rtt_ms = Some(ROUND_TRIP_MS));
+            summary.status = Part::new(status);
         })
     }
 }
