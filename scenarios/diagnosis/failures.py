@@ -88,11 +88,12 @@ def slow_application(mesh: Mesh) -> Iterator[Overcome]:
             yield None
 
 
-@failure("slow", cause="bookinfo/ratings")
+@failure("slow", "overloaded", cause="bookinfo/ratings")
 def slow_leaf(mesh: Mesh) -> Iterator[Overcome]:
-    with mesh.calling(EAST, "productpage", "/productpage"):
+    # Only eu-west has both ratings and a version of reviews that calls it.
+    with mesh.calling(EUROPE, "reviews", "/reviews/0"):
         time.sleep(20)
-        with mesh.application_fault(EAST, "ratings-v1-b", {"delayMs": 900}):
+        with mesh.application_fault(EUROPE, "ratings-v1-b", {"delayMs": 900}):
             yield None
 
 
