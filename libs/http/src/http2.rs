@@ -4,6 +4,7 @@ mod body;
 mod client;
 mod convert;
 mod cork;
+mod field_limit;
 mod flow;
 mod header_map;
 mod inbox;

@@ -5,8 +5,6 @@
 pub const MAX_HEAD_BYTES: usize = 96 * 1024;
 /// Limit of the fields of a head, and of the trailers.
 pub const MAX_FIELDS: usize = 400;
-/// The default limit as HTTP/2 counts it.
-pub(crate) const MAX_HEADER_LIST: u32 = HeadLimits::DEFAULT.header_list_size();
 
 /// The largest head that is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ pub trait Service {
     /// Answers a request. The future is dropped if the client gives up.
     fn call(&self, request: Request) -> impl Future<Output = Response> + 'static;
 
-    /// Answers a request that cannot be read. The connection is closed after it.
+    /// Answers a request that cannot be read. An HTTP/1 connection is closed after it.
     fn refuse(&self, refusal: Refusal) -> Response;
 
     /// Returns for how long an idle HTTP/1.1 connection stays open after its shutdown has begun. A response in that time ends it

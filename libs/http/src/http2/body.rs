@@ -11,9 +11,9 @@ use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
 use tokio::sync::oneshot;
 
-use super::{flow::Flow, header_map, inbox::Inbox};
+use super::{field_limit::FieldLimit, flow::Flow, header_map, inbox::Inbox};
 use crate::{
-    Body, Headers,
+    Body, BodyError, Headers,
     body::{Frame, Length, Polled, Stream},
     headers::CLIENT_CERTIFICATE,
     memory,
@@ -23,16 +23,17 @@ use crate::{
 pub(super) struct Received {
     inbox: Rc<RefCell<Inbox>>,
     has_data_ended: bool,
+    limit: FieldLimit,
 }
 
 impl Received {
     /// Returns the body of a message whose `content-length` is in `headers`.
-    pub(super) fn body(stream: RecvStream, headers: &Headers, flow: &Flow) -> Body {
+    pub(super) fn body(stream: RecvStream, headers: &Headers, flow: &Flow, limit: FieldLimit) -> Body {
         if stream.is_end_stream() {
             return Body::empty();
         }
         let length = headers.text_of("content-length").parse().map_or(Length::Unknown, Length::Exact);
-        Body::from_stream(length, Box::new(Self { inbox: flow.add(stream), has_data_ended: false }))
+        Body::from_stream(length, Box::new(Self { inbox: flow.add(stream), has_data_ended: false, limit }))
     }
 }
 
@@ -45,15 +46,11 @@ impl Stream for Received {
                 None => self.has_data_ended = true,
             }
         }
-        let trailers = ready!(inbox.poll_trailers(context));
-        let trailers = trailers.map(|trailers| {
-            trailers.map(|map| {
-                let mut trailers = header_map::from_map(&map);
-                trailers.remove_spellings(CLIENT_CERTIFICATE);
-                Frame::Trailers(trailers)
-            })
-        });
-        Poll::Ready(trailers.transpose())
+        let Some(map) = ready!(inbox.poll_trailers(context))? else { return Poll::Ready(None) };
+        self.limit.check(&map, 0).map_err(|size| BodyError::new(format!("its trailers have {size}")))?;
+        let mut trailers = header_map::from_map(&map);
+        trailers.remove_spellings(CLIENT_CERTIFICATE);
+        Poll::Ready(Some(Ok(Frame::Trailers(trailers))))
     }
 
     fn is_ended(&self) -> bool {

@@ -20,6 +20,7 @@ use super::{
     body::{Received, SendFailure, Sender},
     convert,
     cork::Corked,
+    field_limit::FieldLimit,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
     header_map,
     meter::Metered,
@@ -29,13 +30,14 @@ use crate::{
     Body, Delivery, Exchange, RequestHead, Reset, Response, SendError, Transport,
     body::{Polled, Stream},
     exchange::Interim,
-    limits::MAX_HEADER_LIST,
+    limits::HeadLimits,
     read_ahead::read_in_pieces,
     reason::describe_http2,
 };
 
 /// Bytes that a server may send of one body before the client takes them.
 const STREAM_WINDOW: u32 = 2 << 20;
+const FIELD_LIMIT: FieldLimit = FieldLimit(HeadLimits::DEFAULT);
 /// Cancelled requests whose late responses are still recognised.
 const MAX_CANCELLED: usize = 1000;
 /// Limit for a server to tell its limits. Requests go on without them.
@@ -92,14 +94,15 @@ impl<P> Connection<P> {
         options: Options,
     ) -> Result<Self, String> {
         let mut builder = h2::client::Builder::new();
-        builder.enable_push(false).max_header_list_size(MAX_HEADER_LIST).max_concurrent_reset_streams(MAX_CANCELLED);
+        builder.enable_push(false).max_concurrent_reset_streams(MAX_CANCELLED);
+        builder.max_header_list_size(FIELD_LIMIT.of_library());
         let windows = Windows::new(STREAM_WINDOW);
         let window = windows.as_deref().map_or(STREAM_WINDOW, Windows::initial);
         builder.initial_window_size(window).initial_connection_window_size(CONNECTION_WINDOW);
         builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
         let flow = Flow::new(STREAM_WINDOW);
         let corked = Corked::new(read_in_pieces(transport));
-        let transport = Metered::of_client(corked.clone(), Rc::clone(&flow.readings));
+        let transport = Metered::of_client(corked.clone(), Rc::clone(&flow.readings), FIELD_LIMIT);
         let (sender, mut connection) = builder.handshake(transport).await.map_err(|error| describe_http2(&error))?;
         let mut pings = connection.ping_pong();
         let driver = crate::task::spawn(drive(connection, corked, Rc::clone(&flow), windows));
@@ -165,6 +168,8 @@ impl<P> Connection<P> {
         let upload = if is_ended { Sender::completed(stream) } else { Sender::new(stream, body) };
         let mut sending = Sending { response, upload, upload_result: None, exchange };
         let received = std::future::poll_fn(|context| sending.poll(context)).await?;
+        let too_large = |size| SendError::possible(format!("the response is invalid: its head has {size}"));
+        FIELD_LIMIT.check(received.headers(), 0).map_err(too_large)?;
         let Sending { mut upload, upload_result, .. } = sending;
         let remaining = upload_result.is_none().then(|| {
             let active = Rc::clone(&active);
@@ -174,7 +179,7 @@ impl<P> Connection<P> {
             })
         });
         let response = convert::response(&received);
-        let body = Received::body(received.into_body(), &response.headers, &self.flow);
+        let body = Received::body(received.into_body(), &response.headers, &self.flow, FIELD_LIMIT);
         let body = body.map_stream(|stream| Box::new(ResponseBody { stream, upload: remaining, _active: active }));
         Ok(Response { body, ..response })
     }
@@ -247,8 +252,11 @@ impl Sending<'_> {
             self.upload_result = Some(result);
         }
         while let Poll::Ready(Some(Ok(interim))) = self.response.poll_informational(context) {
-            let headers = header_map::from_map(interim.headers());
-            self.exchange.receive_interim(Interim { status: interim.status(), headers });
+            // The next hop would refuse one that is too large, and the final response does not depend on it.
+            if FIELD_LIMIT.check(interim.headers(), 0).is_ok() {
+                let headers = header_map::from_map(interim.headers());
+                self.exchange.receive_interim(Interim { status: interim.status(), headers });
+            }
         }
         if let Poll::Ready(received) = Pin::new(&mut self.response).poll(context) {
             return Poll::Ready(received.map_err(|error| self.explain(&error)));

@@ -1,5 +1,5 @@
 //! Reads the headers of the frames that pass on a connection, for what `h2` knows but does not tell: how much data has
-//! arrived, how much the peer still takes, and when it has acknowledged settings.
+//! arrived, how much the peer still takes, when it has acknowledged settings, and how large a header block is.
 
 use std::{
     cell::Cell,
@@ -11,6 +11,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::field_limit::FieldLimit;
 use crate::{batching::TURN_SIZE, memory::FRAME_COST};
 
 /// Bytes that a client sends before its first frame (RFC 9113, 3.4).
@@ -24,8 +25,10 @@ const LARGE_FRAME: u32 = 4_000;
 
 const HEADER_LENGTH: usize = 9;
 const DATA: u8 = 0;
+const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
 const WINDOW_UPDATE: u8 = 8;
+const CONTINUATION: u8 = 9;
 const ACK: u8 = 1;
 
 /// What the frames of a connection have said so far.
@@ -116,21 +119,36 @@ pub(super) struct Metered<T> {
     outgoing: Scanner,
     /// True if the last read had an acknowledgement of settings.
     has_read_acknowledgement: bool,
+    /// Bytes of the latest header block that has arrived, and their limit.
+    block_bytes: u32,
+    max_block_bytes: u32,
     readings: Rc<Readings>,
 }
 
 impl<T> Metered<T> {
-    pub(super) fn of_client(transport: T, readings: Rc<Readings>) -> Self {
+    pub(super) fn of_client(transport: T, readings: Rc<Readings>, limit: FieldLimit) -> Self {
         let outgoing = Scanner { skipped: PREFACE_LENGTH, ..Scanner::default() };
-        Self { transport, incoming: Scanner::default(), outgoing, has_read_acknowledgement: false, readings }
+        Self { outgoing, ..Self::new(transport, readings, limit) }
     }
 
-    pub(super) fn of_server(transport: T, readings: Rc<Readings>) -> Self {
+    pub(super) fn of_server(transport: T, readings: Rc<Readings>, limit: FieldLimit) -> Self {
         let incoming = Scanner { skipped: PREFACE_LENGTH, ..Scanner::default() };
-        Self { transport, incoming, outgoing: Scanner::default(), has_read_acknowledgement: false, readings }
+        Self { incoming, ..Self::new(transport, readings, limit) }
     }
 
-    fn count_incoming(&mut self, mut bytes: &[u8]) {
+    fn new(transport: T, readings: Rc<Readings>, limit: FieldLimit) -> Self {
+        Self {
+            transport,
+            incoming: Scanner::default(),
+            outgoing: Scanner::default(),
+            has_read_acknowledgement: false,
+            block_bytes: 0,
+            max_block_bytes: limit.encoded_bytes(),
+            readings,
+        }
+    }
+
+    fn count_incoming(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         let readings = &self.readings;
         while let Some(frame) = self.incoming.next(&mut bytes) {
             match frame {
@@ -142,8 +160,15 @@ impl<T> Metered<T> {
                 Frame::Settings => readings.has_settings.set(true),
                 Frame::Credit(increment) => readings.add_credit(increment.into()),
                 Frame::Acknowledgement => self.has_read_acknowledgement = true,
+                Frame::Headers(length) => self.block_bytes = length,
+                Frame::Continuation(length) => self.block_bytes = self.block_bytes.saturating_add(length),
+            }
+            if self.block_bytes > self.max_block_bytes {
+                let reason = format!("a head or its trailers have over {} KiB", self.max_block_bytes / 1024);
+                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
         }
+        Ok(())
     }
 
     fn count_outgoing(&mut self, mut bytes: &[u8]) {
@@ -167,8 +192,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Metered<T> {
         }
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.transport).poll_read(cx, buf))?;
-        self.count_incoming(buf.filled().get(before..).unwrap_or_default());
-        Poll::Ready(Ok(()))
+        Poll::Ready(self.count_incoming(buf.filled().get(before..).unwrap_or_default()))
     }
 }
 
@@ -207,10 +231,12 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Metered<T> {
     }
 }
 
-/// A frame that matters to flow control.
+/// A frame that matters to flow control, or to the size of a header block.
 #[derive(Debug, PartialEq, Eq)]
 enum Frame {
     Data(u32),
+    Headers(u32),
+    Continuation(u32),
     /// An update of the connection's window.
     Credit(u32),
     Settings,
@@ -250,6 +276,8 @@ impl Scanner {
             self.skipped = if is_credit { 0 } else { length as usize };
             match kind {
                 DATA => return Some(Frame::Data(length)),
+                HEADERS => return Some(Frame::Headers(length)),
+                CONTINUATION => return Some(Frame::Continuation(length)),
                 SETTINGS if flags & ACK != 0 => return Some(Frame::Acknowledgement),
                 SETTINGS => return Some(Frame::Settings),
                 _ if is_credit => return Some(Frame::Credit(number(increment))),

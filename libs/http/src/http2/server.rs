@@ -5,19 +5,20 @@ use std::{pin::Pin, rc::Rc, task::Poll, time::Duration};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use h2::{Ping, PingPong, Reason, server::SendResponse};
-use http::Method;
+use http::{Method, StatusCode, Uri};
 use tokio::sync::Notify;
 
 use super::{
     body::{Received, Sender},
     convert,
     cork::Corked,
+    field_limit::FieldLimit,
     flow::{CONNECTION_WINDOW, DATA_FRAME_BUDGET, Flow, SEND_BUFFER},
     meter::Metered,
     windows::Windows,
 };
 use crate::{
-    Exchange, Request, Reset, Response, Rewind, Service, Settings, Transport, memory::Charge,
+    Exchange, Refusal, Request, Reset, Response, Rewind, Service, Settings, Transport, memory::Charge,
     read_ahead::read_in_pieces,
 };
 
@@ -41,8 +42,9 @@ pub(crate) async fn serve<S: Service>(
     let in_range = |window: u32| window.clamp(MIN_WINDOW, CONNECTION_WINDOW);
     let stream_window = options.stream_window.map_or(STREAM_WINDOW, in_range);
     let connection_window = options.connection_window.map_or(CONNECTION_WINDOW, in_range);
+    let limit = FieldLimit(service.head_limits());
     let mut builder = h2::server::Builder::new();
-    builder.max_concurrent_streams(settings.max_streams).max_header_list_size(service.head_limits().header_list_size());
+    builder.max_concurrent_streams(settings.max_streams).max_header_list_size(limit.of_library());
     if let Some(size) = options.header_table_size {
         builder.header_table_size(size);
     }
@@ -59,7 +61,7 @@ pub(crate) async fn serve<S: Service>(
     builder.data_frame_budget(DATA_FRAME_BUDGET).max_send_buffer_size(SEND_BUFFER);
     let flow = Flow::new(stream_window);
     let corked = Corked::new(read_in_pieces(Box::new(transport)));
-    let transport = Metered::of_server(corked.clone(), Rc::clone(&flow.readings));
+    let transport = Metered::of_server(corked.clone(), Rc::clone(&flow.readings), limit);
     let mut connection = match builder.handshake::<_, Bytes>(transport).await {
         Ok(connection) => connection,
         Err(error) => return tracing::debug!(%error, "an HTTP/2 connection ended with its first frames"),
@@ -98,7 +100,13 @@ pub(crate) async fn serve<S: Service>(
         match accepted {
             Some(Ok((request, respond))) => {
                 let head = convert::request_head(&request);
-                let body = Received::body(request.into_body(), &head.headers, &flow);
+                if let Err(size) = limit.check(request.headers(), target_bytes(request.uri())) {
+                    let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+                    let response = service.refuse(Refusal { status, detail: format!("its head has {size}") });
+                    crate::task::spawn(async move { send(&head.method, response, respond).await });
+                    continue;
+                }
+                let body = Received::body(request.into_body(), &head.headers, &flow, limit);
                 let method = head.method.clone();
                 let exchange = Exchange::on_http2(&client);
                 let request = Request { head: Rc::new(head), body, exchange: exchange.clone() };
@@ -111,6 +119,11 @@ pub(crate) async fn serve<S: Service>(
             None => return,
         }
     }
+}
+
+fn target_bytes(uri: &Uri) -> usize {
+    let authority = uri.authority().map_or(0, |authority| authority.as_str().len());
+    authority + uri.path_and_query().map_or(0, |path| path.as_str().len())
 }
 
 /// Completes when a ping gets no answer in time.

@@ -1,5 +1,6 @@
 //! What an application and its client see of each other through a proxy, over HTTP/2.
 
+mod field_limits;
 mod stalls;
 
 use std::future::poll_fn;
