@@ -116,16 +116,26 @@ impl RemotePoolLookup<'_> {
 
     /// Returns true if the endpoint of a connection has failed the request, and the cluster has one that has not.
     fn repeats_needlessly(&self, connection: &RemoteConnection) -> bool {
-        let Candidates { target, priority, .. } = self.candidates;
         let tried = &self.tried.remote;
-        // A lost path is not the fault of the endpoint, and fails so many requests at once that they cannot open a
-        // connection each. The connection of a resend is new already.
-        let is_excused = !self.tried.lost_gateways.is_empty() || self.order.turn == Turn::Resend;
-        if is_excused || !tried.iter().any(|stats| connection.leads_to(stats)) {
+        if self.is_endpoint_excused() || !tried.iter().any(|stats| connection.leads_to(stats)) {
             return false;
         }
-        let tried_in_service = tried.iter().filter(|stats| !stats.is_ejected()).count();
-        tried_in_service + target.state.remote_endpoints.ejected_count(self.cluster) < priority.usable as usize
+        self.candidates.has_untried_in_service(self.cluster, tried) || self.needs_ejected()
+    }
+
+    /// A lost path is not the fault of the endpoint, and fails so many requests at once that they cannot open a
+    /// connection each. The connection of a resend is new already.
+    fn is_endpoint_excused(&self) -> bool {
+        !self.tried.lost_gateways.is_empty() || self.order.turn == Turn::Resend
+    }
+
+    /// Returns true if the request could not be delivered to any endpoint in service, and an ejected one is left.
+    ///
+    /// An endpoint that has answered with an error is a better bet than an ejected one. So is another cluster, to which a
+    /// declined request can spill.
+    fn needs_ejected(&self) -> bool {
+        let is_undelivered = !self.tried.may_repeat && self.tried.declined == 0 && !self.is_endpoint_excused();
+        is_undelivered && self.candidates.has_only_ejected_left(self.cluster, &self.tried.remote)
     }
 
     fn key(&self, protocol: Protocol) -> RemotePoolKey {
@@ -180,8 +190,8 @@ impl RemotePoolLookup<'_> {
 
     async fn open_unpooled(&self, protocol: Protocol) -> Result<Rc<RemoteConnection>, ConnectError> {
         let avoid = self.tried.remote.iter().map(|stats| stats.upstream.to_string()).collect();
-        Box::pin(self.opener(&self.key(protocol), avoid).with_affinity(self.candidates.hash).open_once(self.worker))
-            .await
+        let opener = self.opener(&self.key(protocol), avoid).with_affinity(self.candidates.hash);
+        Box::pin(opener.with_ejected(self.needs_ejected()).open_once(self.worker)).await
     }
 
     async fn connection_by_hash(&self, key: &RemotePoolKey) -> Result<Rc<RemoteConnection>, ConnectError> {

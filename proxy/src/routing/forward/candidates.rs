@@ -9,6 +9,7 @@ use std::{
 use isthmus_mesh::{
     hash::mix,
     model::Algorithm,
+    name::ClusterName,
     request::{
         balance::{self, Choice},
         hash_table::HashTable,
@@ -130,6 +131,20 @@ impl Candidates<'_> {
             (Algorithm::RoundRobin, Some(balancer)) => Choice::Turn(balancer.turn.fetch_add(1, Ordering::Relaxed)),
             _ => Choice::Random(fastrand::u64(..)),
         }
+    }
+
+    /// Returns true if a remote cluster has an endpoint that is neither among those that were tried, nor ejected.
+    pub(super) fn has_untried_in_service(&self, cluster: &ClusterName, tried: &[Arc<EndpointStats>]) -> bool {
+        let tried_in_service = tried.iter().filter(|stats| !stats.is_ejected()).count();
+        tried_in_service + self.target.state.remote_endpoints.ejected_count(cluster) < self.priority.usable as usize
+    }
+
+    /// Returns true if only ejected endpoints of a remote cluster have not been tried, and one of them may be.
+    pub(super) fn has_only_ejected_left(&self, cluster: &ClusterName, tried: &[Arc<EndpointStats>]) -> bool {
+        // Only the outlier detection of a DestinationRule forbids an ejected endpoint.
+        let may_use_ejected = self.target.policy.outlier_detection.rules.is_none();
+        let are_some_tried = (1..self.priority.usable as usize).contains(&tried.len());
+        may_use_ejected && are_some_tried && !self.has_untried_in_service(cluster, tried)
     }
 
     /// Picks a local endpoint, and returns its index. `None` means that all are tried or ejected.

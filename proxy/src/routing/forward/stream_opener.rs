@@ -45,6 +45,7 @@ pub(crate) struct StreamOpener {
     hashing: Option<RemoteHashing>,
     /// Set if the pool wants the connection for its hash table.
     table_opening: Option<TableOpening>,
+    accepts_ejected: bool,
     is_last_resort: bool,
     last_resort_timeout: Duration,
 }
@@ -75,6 +76,7 @@ impl StreamOpener {
             remote_endpoints,
             hashing: RemoteHashing::of(target, priority),
             table_opening: None,
+            accepts_ejected: false,
             is_last_resort: false,
             last_resort_timeout: last_resort_timeout(target),
         }
@@ -83,6 +85,11 @@ impl StreamOpener {
     /// Lets the stream use a silent path and wait long for its answer, if there is no other cluster to go to.
     pub(crate) fn with_last_resort(self, is_last_resort: bool) -> Self {
         Self { is_last_resort, ..self }
+    }
+
+    /// Lets the remote gateway pick an ejected endpoint. If it had to avoid all endpoints, it would pick any of them.
+    pub(super) fn with_ejected(self, accepts_ejected: bool) -> Self {
+        Self { accepts_ejected, ..self }
     }
 
     /// Lets the remote gateway pick the endpoint by a hash.
@@ -199,7 +206,9 @@ impl StreamOpener {
         let min_timeout = if is_last_resort { self.last_resort_timeout } else { MIN_ANSWER_TIMEOUT };
         let answer_timeout = min_timeout.max(rtt * 3);
         let mut header = self.header.clone();
-        header.avoid.extend(self.remote_endpoints.ejected_ids(&self.key.cluster));
+        if !self.accepts_ejected {
+            header.avoid.extend(self.remote_endpoints.ejected_ids(&self.key.cluster));
+        }
         header.deadline_ms = u32::try_from(answer_timeout.as_millis()).unwrap_or(u32::MAX);
         header.source_zone = shared.snapshot.load().zone().to_owned();
         header.last_resort = is_last_resort;

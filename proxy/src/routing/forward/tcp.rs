@@ -316,8 +316,8 @@ async fn open_remote(
 ) -> Result<OpenedStream, ConnectError> {
     let mut refusing = vec![];
     loop {
-        let opened = open_through_gateway(worker, candidates, cluster, order, opening.host, refusing.clone()).await?;
-        refusing.push(opened.upstream.to_string());
+        let opened = open_through_gateway(worker, candidates, cluster, order, opening.host, &refusing).await?;
+        refusing.push(Arc::clone(&opened.stats));
         let target = candidates.target;
         let stats = Arc::clone(&opened.stats);
         let confirmed = opened.confirmed(opening.when).await;
@@ -341,11 +341,13 @@ async fn open_through_gateway(
     cluster: &ClusterName,
     order: &PriorityOrder<'_>,
     host: &str,
-    avoid: Vec<String>,
+    refusing: &[Arc<EndpointStats>],
 ) -> Result<OpenedStream, ConnectError> {
     let Candidates { target, priority, hash, .. } = *candidates;
     let key = target.pool_key(priority, cluster, Protocol::Http1);
+    let avoid = refusing.iter().map(|stats| stats.upstream.to_string()).collect();
     let opener = StreamOpener::new(target, priority, &key, avoid).with_affinity(hash);
+    let opener = opener.with_ejected(candidates.has_only_ejected_left(cluster, refusing));
     let opener = opener.with_last_resort(order.is_last_resort(cluster));
     let began = Instant::now();
     let opened = match opener.open(worker, InnerProtocol::Tcp).await {

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use super::{URL, server, server_sidecar};
-use crate::support::{Cluster, eventually, gateway::Gateway, group, http, metric, resources};
+use super::{URL, refusal, server, server_sidecar};
+use crate::support::{Cluster, PORT, eventually, gateway::Gateway, group, http, metric, resources};
 
 /// The pool has one connection when the first attempt fails, and that connection leads to the endpoint that has failed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -29,4 +29,36 @@ async fn a_retry_reaches_another_endpoint_of_the_cluster_though_no_connection_to
     })
     .await;
     assert_eq!(attempts, 1, "attempts at the endpoint without an application");
+}
+
+/// In a rolling restart, the first pod is still ejected when the second one stops.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_no_endpoint_in_service_takes_reaches_an_ejected_one() {
+    let east = Cluster::new("east", 160).with_gateway_at(70);
+    let west = Cluster::new("west", 161);
+    let restarted = server_sidecar(&west, &east, "restarted", 70).await;
+    let to_restarted = ("restarted", SocketAddr::new(west.addresses.workload(70), 15006));
+    let stopped = server_sidecar(&west, &east, "stopped", 71).await;
+    let to_stopped = ("stopped", SocketAddr::new(west.addresses.workload(71), 15006));
+    let gateway = Gateway::start(east.gateway(), vec![("west", vec![to_restarted])]).await;
+    let groups = vec![(&west, group(&west, "details", 2))];
+    let client = east.sidecar("curl", "curl", 70, resources(&east, &[&west], vec![], groups));
+    // Five failures in a row eject an endpoint.
+    for _ in 0..5 {
+        refusal(&client, "refused").await;
+    }
+
+    http::application(restarted.port(PORT), "restarted").await;
+    gateway.set_endpoints(vec![("west", vec![to_stopped, to_restarted])]);
+    gateway.close_streams().await;
+
+    eventually("requests reach the second pod", || async {
+        http::get(client.port(15080), URL).await?;
+        let count = metric(&stopped.metrics().await, "istio_requests_total", "response_code=\"503\"");
+        if count > 0 { Ok(()) } else { Err("none yet".to_owned()) }
+    })
+    .await;
+    for _ in 0..10 {
+        assert_eq!(http::ok(client.port(15080), URL).await.unwrap(), "restarted");
+    }
 }
