@@ -26,12 +26,13 @@ use crate::{
     plan::{
         ClusterPlan, Plan,
         process::{Process, Role},
+        workload_spec::AddedWorkload,
     },
     state::{StateDir, StateLock},
     status::{ProcessState, Status},
     supervisor::Supervisor,
     wan::network::EmulatedNetwork,
-    workloads::{WorkloadState, Workloads},
+    workloads::{WorkloadState, Workloads, readiness},
 };
 
 /// This request shows that clusters are connected: us-east has no details service, so another cluster answers it.
@@ -253,20 +254,44 @@ impl Mesh {
     /// Fails if a process does not exist, does not run, or is not ready again within 90 s.
     pub async fn restart(&self, cluster: &ClusterName, processes: &[String]) -> Result<usize> {
         let names = self.supervisor.process_names(cluster, processes)?;
+        let plan = self.plan.find_cluster(cluster.as_str())?;
         for name in &names {
-            self.supervisor.restart(cluster, name).await?;
-            let until = Instant::now() + START_TIMEOUT;
-            while !self.is_ready(cluster, name).await {
-                if Instant::now() > until {
-                    bail!(
-                        "{name} of {cluster} was restarted and is not ready; see its log (`isthmus status` shows \
-                         the file)"
-                    );
-                }
-                sleep(RETRY_INTERVAL).await;
-            }
+            self.restart_process(plan, name).await?;
         }
         Ok(names.len())
+    }
+
+    async fn restart_process(&self, cluster: &ClusterPlan, name: &str) -> Result<()> {
+        let server = self.serving_program(cluster, name).await?;
+        self.supervisor.restart(&cluster.name, name).await?;
+        if let Some(server) = &server {
+            readiness::wait_until_unready(cluster, server).await?;
+        }
+        let is_ready = async || match &server {
+            Some(server) => readiness::can_call(cluster, server).await,
+            None => Ok(self.is_ready(&cluster.name, name).await),
+        };
+        let until = Instant::now() + START_TIMEOUT;
+        while !is_ready().await? {
+            if Instant::now() > until {
+                bail!(
+                    "{name} of {} was restarted and is not ready; see its log (`isthmus status` shows the file)",
+                    cluster.name
+                );
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the workload whose program is the process `name`, if that can be called now. Such a program may open its port
+    /// long after its start.
+    async fn serving_program(&self, cluster: &ClusterPlan, name: &str) -> Result<Option<AddedWorkload>> {
+        let mut workloads = self.workloads().list().into_iter();
+        let Some(workload) = workloads.find(|one| one.spec.cluster == cluster.name && one.name == name) else {
+            return Ok(None);
+        };
+        Ok(readiness::can_call(cluster, &workload).await?.then_some(workload))
     }
 
     /// Returns true if a process runs and is ready. Applications have no readiness endpoint; they count as ready while

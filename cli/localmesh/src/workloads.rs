@@ -3,6 +3,7 @@
 
 mod files;
 mod leases;
+pub(crate) mod readiness;
 mod registry;
 pub(crate) mod replacement;
 #[cfg(test)]

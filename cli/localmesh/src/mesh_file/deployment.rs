@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::join_all;
-use isthmus_mesh::name::ServiceName;
 use isthmus_runtime::disk::internal::lack_of_space;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::program::{Program, Stage};
 use crate::{
-    collector,
     plan::{
         ClusterPlan,
         process::{Process, Role},
@@ -18,14 +16,15 @@ use crate::{
     },
     status::{ProcessState, ProcessStatus},
     supervisor::{Exits, RestartPolicy, Supervisor},
-    workloads::Workloads,
+    workloads::{
+        Workloads,
+        readiness::{can_call, wait_until_unready},
+    },
 };
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time in which a program must open its port. Its command may have to compile it first.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
-/// The time in which control learns that a port has closed.
-const UNREADY_TIMEOUT: Duration = Duration::from_secs(5);
 /// A program without ports has started once it has run for this long.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The start gives up after so many failures in a row, unless `restart` has a number.
@@ -48,7 +47,9 @@ impl Deployment {
         if self.workloads.is_empty() {
             self.add_workloads(mesh).await?;
         } else {
-            self.wait_until_unready(mesh).await?;
+            for workload in &self.workloads {
+                wait_until_unready(mesh.plan.find_cluster(workload.spec.cluster.as_str())?, workload).await?;
+            }
         }
         for workload in &self.workloads {
             let cluster = workload.spec.cluster.clone();
@@ -71,18 +72,6 @@ impl Deployment {
             result = result.and(self.remove_workloads(mesh).await);
         }
         result
-    }
-
-    /// The readiness of the former command must not count for the new command.
-    async fn wait_until_unready(&self, mesh: &Workloads<'_>) -> Result<()> {
-        let deadline = Instant::now() + UNREADY_TIMEOUT;
-        for workload in &self.workloads {
-            let cluster = mesh.plan.find_cluster(workload.spec.cluster.as_str())?;
-            while Instant::now() < deadline && can_call(cluster, workload).await? {
-                sleep(POLL_INTERVAL).await;
-            }
-        }
-        Ok(())
     }
 
     /// Ends all copies, and leaves their sidecars running.
@@ -187,12 +176,4 @@ fn describe(status: &ProcessStatus, event: &str) -> String {
     let ProcessStatus { name, cluster, last_exit, .. } = status;
     let exit = last_exit.as_deref().unwrap_or("it has ended");
     format!("{name} of {cluster} {event} ({exit}); `isthmus logs {name}` shows its output")
-}
-
-async fn can_call(caller: &ClusterPlan, copy: &AddedWorkload) -> Result<bool> {
-    let AddedWorkload { spec, name, .. } = copy;
-    let endpoints = collector::ready_endpoints(caller, &ServiceName::new(&spec.namespace, &spec.name)?).await;
-    // Other clusters know the endpoints of a zone only as a whole.
-    let is_remote = caller.name != spec.cluster;
-    Ok(endpoints.iter().any(|row| row.cluster == spec.cluster && (is_remote || row.endpoint == *name)))
 }

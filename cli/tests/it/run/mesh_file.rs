@@ -14,7 +14,8 @@ programs:
     stop_grace_period: 1m
     depends_on: {migrate: {condition: service_completed_successfully}}
   - {name: migrate, command: sh -c 'curl -fsS --retry 5 db && echo migrated >>events', depends_on: [db]}
-  - {name: db, command: python3 -m http.server 80, ports: [80/http]}
+  # It opens its port some time after its start, as most servers do.
+  - {name: db, command: sh -c 'sleep 1; exec python3 -m http.server 80', ports: [80/http]}
 "#;
 
 const POLICY: &str = "
@@ -36,6 +37,9 @@ fn programs_start_in_order_follow_an_edit_and_stop_while_their_servers_work() {
     mesh.run_ok(&["cluster", "fault", "east", "db", "fail"]);
     assert!(succeed(run(&mesh, "curl -sS db")).contains("this error was requested"));
     mesh.run_ok(&["cluster", "fault", "east", "db", "none"]);
+
+    mesh.run_ok(&["cluster", "restart", "east", "--only", "db"]);
+    succeed(run(&mesh, "curl -fsS db"));
 
     // The policy holds until the programs of the earlier file have stopped.
     let edited = FILE.replace("first", "second").replace("config: [policy.yaml]", "");
