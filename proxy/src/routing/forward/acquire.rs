@@ -58,10 +58,12 @@ pub(super) async fn connection(
     let mut connection = lookup.best_connection(head).await?;
     // The pool knows only the endpoints to which it has connections. If all of those have failed this request, a new
     // connection asks the remote gateway for another endpoint. Without one, the pooled connection is still worth a try.
-    if lookup.repeats_needlessly(&connection)
-        && let Ok(other) = lookup.single_use(head).await
-    {
-        connection = other;
+    if lookup.repeats_needlessly(&connection) {
+        connection = lookup.single_use(head).await.unwrap_or(connection);
+    } else if lookup.may_be_replaced(&connection) {
+        // Requests share the pool's next connection, so they do not open one each while the only endpoint is down.
+        worker.remote_pool.release_endpoint(target.remote_service(), &connection.endpoint_stats);
+        connection = lookup.best_connection(head).await.unwrap_or(connection);
     }
     // The pool has offered an ejected endpoint although the cluster has others. A new connection asks the remote
     // gateway to avoid the ejected endpoints.
@@ -121,6 +123,13 @@ impl RemotePoolLookup<'_> {
             return false;
         }
         self.candidates.has_untried_in_service(self.cluster, tried) || self.needs_ejected()
+    }
+
+    /// Returns true if the first attempt has found no application at the endpoint of this connection. The cluster may have
+    /// another endpoint in its place, which the number of usable endpoints does not show.
+    fn may_be_replaced(&self, connection: &RemoteConnection) -> bool {
+        let is_only_tried = matches!(self.tried.remote.as_slice(), [tried] if connection.leads_to(tried));
+        is_only_tried && self.tried.is_last_closed && self.candidates.hash.is_none()
     }
 
     /// A lost path is not the fault of the endpoint, and fails so many requests at once that they cannot open a

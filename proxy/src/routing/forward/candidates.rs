@@ -31,6 +31,8 @@ pub(crate) struct TriedUpstreams {
     pub(super) remote: Vec<Arc<EndpointStats>>,
     /// Remote gateways to which the path was lost during an attempt.
     pub(super) lost_gateways: Vec<String>,
+    /// True if the application of the last remote endpoint has refused the connection of its sidecar.
+    pub(super) is_last_closed: bool,
     /// True if the next attempt goes to one of them when no other is left.
     pub(super) may_repeat: bool,
     /// The part of a remote cluster's split that the last attempt went to.
@@ -143,8 +145,12 @@ impl Candidates<'_> {
     pub(super) fn has_only_ejected_left(&self, cluster: &ClusterName, tried: &[Arc<EndpointStats>]) -> bool {
         // Only the outlier detection of a DestinationRule forbids an ejected endpoint.
         let may_use_ejected = self.target.policy.outlier_detection.rules.is_none();
-        let are_some_tried = (1..self.priority.usable as usize).contains(&tried.len());
-        may_use_ejected && are_some_tried && !self.has_untried_in_service(cluster, tried)
+        if !may_use_ejected || tried.is_empty() || self.has_untried_in_service(cluster, tried) {
+            return false;
+        }
+        // The number of usable endpoints does not tell, because it may already lack those that were tried.
+        let tried_ejected = tried.iter().filter(|stats| stats.is_ejected()).count();
+        tried_ejected < self.target.state.remote_endpoints.ejected_count(cluster)
     }
 
     /// Picks a local endpoint, and returns its index. `None` means that all are tried or ejected.

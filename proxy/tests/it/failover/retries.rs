@@ -62,3 +62,21 @@ async fn a_request_that_no_endpoint_in_service_takes_reaches_an_ejected_one() {
         assert_eq!(http::ok(client.port(15080), URL).await.unwrap(), "restarted");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_reaches_the_endpoint_that_has_taken_the_place_of_the_only_one() {
+    let east = Cluster::new("east", 160).with_gateway_at(72);
+    let west = Cluster::new("west", 161);
+    let _stopped = server_sidecar(&west, &east, "stopped", 72).await;
+    let to_stopped = ("stopped", SocketAddr::new(west.addresses.workload(72), 15006));
+    let _running = server(&west, &east, "running", 73).await;
+    let to_running = ("running", SocketAddr::new(west.addresses.workload(73), 15006));
+    let gateway = Gateway::start(east.gateway(), vec![("west", vec![to_stopped])]).await;
+    let groups = vec![(&west, group(&west, "details", 1))];
+    let client = east.sidecar("curl", "curl", 72, resources(&east, &[&west], vec![], groups));
+    refusal(&client, "refused").await;
+
+    gateway.set_endpoints(vec![("west", vec![to_running])]);
+
+    assert_eq!(http::ok(client.port(15080), URL).await.unwrap(), "running");
+}

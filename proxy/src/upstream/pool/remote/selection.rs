@@ -105,7 +105,8 @@ impl ConnectionSet {
                 let is_preferred = preferred.as_ref().is_some_and(|preferred| Arc::ptr_eq(preferred, stats));
                 is_uncovered || stats.is_ejected() || protocol == Protocol::Http1 && !is_preferred
             };
-            covered.iter().filter(is_avoided).map(|stats| stats.upstream.to_string()).collect()
+            let avoided = covered.iter().filter(is_avoided).chain(context.tried);
+            avoided.map(|stats| stats.upstream.to_string()).collect()
         });
         self.opening += usize::from(open_avoiding.is_some());
         Selection { connection, open_avoiding }
