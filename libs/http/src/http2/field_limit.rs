@@ -17,15 +17,16 @@ pub(super) struct FieldLimit(pub(super) HeadLimits);
 impl FieldLimit {
     /// Returns the limit that `h2` gets.
     pub(super) fn of_library(self) -> u32 {
-        self.at_least_default().saturating_mul(4)
+        self.at_least_default().saturating_mul(8)
     }
 
     /// Returns the most bytes of one header block on the wire. The connection ends at a larger one.
     ///
-    /// A field that takes trailers from below our limit to that of `h2` has three times our limit. No Huffman code is shorter
-    /// than five bits, so it takes at least 15/8 of our limit on the wire.
+    /// Huffman codes have 5 to 30 bits, and `h2` uses them even where they lengthen a field. So what one proxy has accepted
+    /// takes at most 30/8 of our limit on the way to the next, and cannot end a connection that other clients share. A field
+    /// that takes trailers from below our limit to that of `h2` has seven times our limit, and at least 35/8 of it on the wire.
     pub(super) fn encoded_bytes(self) -> u32 {
-        (self.at_least_default() / 4).saturating_mul(7)
+        self.at_least_default().saturating_mul(4)
     }
 
     /// Checks the fields of a head or the trailers. `target_bytes` is the length of a request's target.

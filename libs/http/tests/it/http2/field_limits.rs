@@ -1,6 +1,6 @@
 //! Heads and trailers beyond the limit.
 
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 
 use super::{accept, client};
 use crate::support::with_proxy;
@@ -15,7 +15,7 @@ fn trailers(bytes: usize) -> HeaderMap {
 async fn trailers_arrive_whole_or_break_the_response() {
     with_proxy(async |listener, proxy| {
         // The third size is beyond the limit of `h2` itself.
-        for (bytes, is_allowed) in [(100_000, true), (120_000, false), (450_000, false)] {
+        for (bytes, is_allowed) in [(100_000, true), (120_000, false), (900_000, false)] {
             let (response, _upload) = client(proxy).await.send_request(Request::new(()), true).unwrap();
             let (_request, mut respond, _running) = accept(&listener).await;
             let mut download = respond.send_response(Response::new(()), false).unwrap();
@@ -62,6 +62,20 @@ async fn a_head_that_is_too_large_is_refused_with_its_size_and_leaves_the_connec
         respond.send_response(Response::builder().header("large", &large).body(()).unwrap(), true).unwrap();
         let refusal = status_and_text(response).await;
         assert!(refusal.starts_with("502") && refusal.ends_with("the limit is 96 KiB in 400 lines"), "{refusal}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_head_within_the_limit_passes_however_badly_it_compresses() {
+    with_proxy(async |listener, proxy| {
+        // This byte has a Huffman code of 26 bits.
+        let large = HeaderValue::from_bytes(&vec![0xFF; 95_000]).unwrap();
+        let request = Request::builder().header("large", &large).body(()).unwrap();
+        let (response, _upload) = client(proxy).await.send_request(request, true).unwrap();
+        let (_request, mut respond, _running) = accept(&listener).await;
+        respond.send_response(Response::builder().header("large", &large).body(()).unwrap(), true).unwrap();
+        assert!(response.await.unwrap().headers().get("large") == Some(&large));
     })
     .await;
 }
