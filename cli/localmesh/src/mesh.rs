@@ -255,24 +255,29 @@ impl Mesh {
     pub async fn restart(&self, cluster: &ClusterName, processes: &[String]) -> Result<usize> {
         let names = self.supervisor.process_names(cluster, processes)?;
         let plan = self.plan.find_cluster(cluster.as_str())?;
+        // This is known only beforehand, because a server cannot be called for a moment after the restart of its sidecar.
+        let servers = self.callable_workloads(plan).await?;
         for name in &names {
-            self.restart_process(plan, name).await?;
+            let address = self.supervisor.process(cluster, name).map(|process| process.address);
+            let server = servers.iter().find(|server| Some(server.address) == address);
+            self.restart_process(plan, name, server).await?;
         }
         Ok(names.len())
     }
 
-    async fn restart_process(&self, cluster: &ClusterPlan, name: &str) -> Result<()> {
-        let server = self.serving_program(cluster, name).await?;
+    /// `server` is the workload to which the process belongs, if that must be callable again. Its program may open the port
+    /// long after its start.
+    async fn restart_process(&self, cluster: &ClusterPlan, name: &str, server: Option<&AddedWorkload>) -> Result<()> {
         self.supervisor.restart(&cluster.name, name).await?;
-        if let Some(server) = &server {
+        if let Some(server) = server.filter(|server| server.name == name) {
             readiness::wait_until_unready(cluster, server).await?;
         }
-        let is_ready = async || match &server {
+        let is_callable = async || match server {
             Some(server) => readiness::can_call(cluster, server).await,
-            None => Ok(self.is_ready(&cluster.name, name).await),
+            None => Ok(true),
         };
         let until = Instant::now() + START_TIMEOUT;
-        while !is_ready().await? {
+        while !(self.is_ready(&cluster.name, name).await && is_callable().await?) {
             if Instant::now() > until {
                 bail!(
                     "{name} of {} was restarted and is not ready; see its log (`isthmus status` shows the file)",
@@ -284,14 +289,15 @@ impl Mesh {
         Ok(())
     }
 
-    /// Returns the workload whose program is the process `name`, if that can be called now. Such a program may open its port
-    /// long after its start.
-    async fn serving_program(&self, cluster: &ClusterPlan, name: &str) -> Result<Option<AddedWorkload>> {
-        let mut workloads = self.workloads().list().into_iter();
-        let Some(workload) = workloads.find(|one| one.spec.cluster == cluster.name && one.name == name) else {
-            return Ok(None);
-        };
-        Ok(readiness::can_call(cluster, &workload).await?.then_some(workload))
+    /// Returns the added workloads of a cluster that can be called now.
+    async fn callable_workloads(&self, cluster: &ClusterPlan) -> Result<Vec<AddedWorkload>> {
+        let mut callable = vec![];
+        for workload in self.workloads().list() {
+            if workload.spec.cluster == cluster.name && readiness::can_call(cluster, &workload).await? {
+                callable.push(workload);
+            }
+        }
+        Ok(callable)
     }
 
     /// Returns true if a process runs and is ready. Applications have no readiness endpoint; they count as ready while
