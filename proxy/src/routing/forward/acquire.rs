@@ -138,13 +138,13 @@ impl RemotePoolLookup<'_> {
         !self.tried.lost_gateways.is_empty() || self.order.turn == Turn::Resend
     }
 
-    /// Returns true if the request could not be delivered to any endpoint in service, and an ejected one is left.
+    /// Returns true if the request has failed at every endpoint in service, and an ejected one is left.
     ///
-    /// An endpoint that has answered with an error is a better bet than an ejected one. So is another cluster, to which a
-    /// declined request can spill.
+    /// A retry that the route has asked for returns to an endpoint in service instead, and a declined request spills to
+    /// another cluster. Both are better bets than an ejected endpoint.
     fn needs_ejected(&self) -> bool {
-        let is_undelivered = !self.tried.may_repeat && self.tried.declined == 0 && !self.is_endpoint_excused();
-        is_undelivered && self.candidates.has_only_ejected_left(self.cluster, &self.tried.remote)
+        let needs_another = !self.tried.may_repeat && self.tried.declined == 0 && !self.is_endpoint_excused();
+        needs_another && self.candidates.has_only_ejected_left(self.cluster, &self.tried.remote)
     }
 
     fn key(&self, protocol: Protocol) -> RemotePoolKey {

@@ -193,7 +193,7 @@ impl<'a> Attempts<'a> {
                 }
             }
             silence = result.as_ref().err().and_then(|error| error.silence);
-            let retry = match self.decide_retry(result) {
+            let retry = match self.decide_retry(result, &mut tried) {
                 ControlFlow::Break(outcome) => return Tried::Final(outcome),
                 ControlFlow::Continue(retry) => retry,
             };

@@ -31,7 +31,7 @@ pub(crate) struct TriedUpstreams {
     pub(super) remote: Vec<Arc<EndpointStats>>,
     /// Remote gateways to which the path was lost during an attempt.
     pub(super) lost_gateways: Vec<String>,
-    /// True if the application of the last remote endpoint has refused the connection of its sidecar.
+    /// True if the last sidecar that has answered could not connect to its application.
     pub(super) is_last_closed: bool,
     /// True if the next attempt goes to one of them when no other is left.
     pub(super) may_repeat: bool,

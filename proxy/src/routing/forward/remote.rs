@@ -17,7 +17,6 @@ use super::{
     debug_log,
     external::speaks_http2,
     offers::Mark,
-    retry_state::sidecar_failure,
 };
 use crate::{
     protocol::mesh_headers::NOT_OFFERED,
@@ -150,8 +149,6 @@ impl<'a> RemoteAttempt<'a> {
             tried.lost_gateways.push(connection.accept.gateway.clone());
             worker.remote_pool.refresh();
         }
-        let failure = result.as_ref().ok().and_then(|(response, _)| sidecar_failure(response));
-        tried.is_last_closed = failure == Some(ResponseFlag::UpstreamConnectionFailure);
         let (response, peer) = result.map_err(|error| AttemptError { is_path_silent, ..error })?;
         if response.headers.contains(NOT_OFFERED) {
             // The service has changed since the connection was opened. The next one leads to an endpoint of today.

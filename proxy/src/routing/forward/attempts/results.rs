@@ -15,7 +15,7 @@ use crate::{
         response::{ending_of, error_detail},
     },
     routing::forward::{
-        Outcome,
+        Outcome, TriedUpstreams,
         attempt_error::{AttemptError, DirectConnection},
         debug_log::{self, NoRetry},
         retry_state::{end_of, sidecar_failure},
@@ -24,7 +24,11 @@ use crate::{
 
 impl Attempts<'_> {
     /// Returns the outcome for the client, or the kind of the next attempt.
-    pub(super) fn decide_retry(&mut self, mut result: Result<Outcome, AttemptError>) -> ControlFlow<Outcome, Retry> {
+    pub(super) fn decide_retry(
+        &mut self,
+        mut result: Result<Outcome, AttemptError>,
+        tried: &mut TriedUpstreams,
+    ) -> ControlFlow<Outcome, Retry> {
         let target = self.target;
         let request = self.request;
         let broken = broken_connection(&result);
@@ -72,7 +76,10 @@ impl Attempts<'_> {
                 upload.await_retry();
             }
             match result {
-                Ok(outcome) => self.keep(outcome),
+                Ok(outcome) => {
+                    tried.is_last_closed = end == Some(AttemptEnd::Undelivered);
+                    self.keep(outcome);
+                }
                 Err(error) => self.last_error = Some(error),
             }
             return ControlFlow::Continue(retry);
