@@ -6,10 +6,7 @@
 
 use http::HeaderMap;
 
-use crate::limits::HeadLimits;
-
-/// What HTTP/2 counts for each field besides its name and its value (RFC 9113, 6.5.2).
-const FIELD_OVERHEAD: usize = 32;
+use crate::limits::{FIELD_OVERHEAD, HeadLimits};
 
 #[derive(Clone, Copy)]
 pub(super) struct FieldLimit(pub(super) HeadLimits);
@@ -37,7 +34,7 @@ impl FieldLimit {
         let of_fields: usize = fields.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let bytes = target_bytes + of_fields;
         let lines = fields.len();
-        if bytes + lines * FIELD_OVERHEAD > self.0.header_list_size() as usize {
+        if bytes + lines * FIELD_OVERHEAD as usize > self.0.header_list_size() as usize {
             return Err(format!("{bytes} bytes in {lines} lines; {}", self.0.describe()));
         }
         Ok(())
