@@ -202,7 +202,7 @@ impl Diagnosis {
         let mut problems = BTreeMap::<Subject, Problem>::new();
         let mut headlines = BTreeMap::new();
         for symptom in symptoms {
-            let key = (symptom.subject.clone(), symptom.instance.clone());
+            let key = symptom.identity();
             let since_ms = earlier.get(&key).map_or(now_ms, |since_ms| now_ms.min(*since_ms));
             self.first_seen_ms.insert(key, since_ms);
             if now_ms - since_ms < symptom.must_last_ms {

@@ -31,7 +31,11 @@ impl Situation<'_> {
         }
         let mut problems = self.second_primaries();
         problems.extend(self.open_standbys());
-        problems.extend(if arbiter.record().active == *cluster { self.why_closed() } else { self.why_unreachable() });
+        if arbiter.record().active == *cluster {
+            problems.extend(self.why_closed());
+        } else {
+            problems.extend(self.why_unreachable().or_else(|| self.handed_over()));
+        }
         if let Some(error) = self.store_error {
             let text = format!("{cluster} cannot store the active cluster of {service}, so switchovers wait: {error}");
             problems.push(self.problem(ProblemKind::Degraded, cluster, text, "check its disk or its API server"));
@@ -117,7 +121,6 @@ impl Situation<'_> {
     /// Explains why this cluster does not serve, although the record names it.
     fn why_closed(&self) -> Option<ClusterProblem> {
         let Self { service, cluster, arbiter, facts, .. } = *self;
-        let abort = self.command("--abort");
         if let Some(doubt) = arbiter.doubt(facts).filter(|_| facts.may_decide && !arbiter.is_serving()) {
             let force = self.command(&format!("--to {cluster} --force"));
             let mut text = format!("{cluster} does not serve {service}, because {doubt}");
@@ -143,19 +146,33 @@ impl Situation<'_> {
                 let reason =
                     unheard.or_else(|| self.unclosed()).unwrap_or_else(|| format!("{cluster} has not confirmed"));
                 let text = format!("the switchover of {service} to {to} waits, because {reason}");
+                let abort = self.command("--abort");
                 let remedy =
                     format!("take it back with {abort}, or run {}", self.command(&format!("--to {to} --force")));
                 Some(self.problem(NoActiveCluster, cluster, text, &remedy))
             }
-            Phase::Holding { from } => {
-                let text = format!("the switchover of {service} to {cluster} is unfinished, and connections are held");
-                let mut remedy = format!("promote the server and run {}", self.command(&format!("--to {cluster}")));
-                if facts.members.contains_key(from) {
-                    remedy += &format!(", or return to {from} with {abort}");
-                }
-                Some(self.problem(NoActiveCluster, cluster, text, &remedy))
-            }
+            Phase::Holding { from } => Some(self.unfinished(facts.members.contains_key(from).then_some(from))),
         }
+    }
+
+    /// The old cluster reports a switchover until its end, because the new one says nothing before it has heard of the handover.
+    fn handed_over(&self) -> Option<ClusterProblem> {
+        match &self.arbiter.record().phase {
+            Phase::Holding { from } if from == self.cluster => Some(self.unfinished(Some(from))),
+            _ => None,
+        }
+    }
+
+    /// Reports that the new cluster holds connections. `way_back` is the old cluster, if the switchover can return to it.
+    fn unfinished(&self, way_back: Option<&ClusterName>) -> ClusterProblem {
+        let service = self.service;
+        let active = &self.arbiter.record().active;
+        let text = format!("the switchover of {service} to {active} is unfinished, and connections are held");
+        let mut remedy = format!("promote the server and run {}", self.command(&format!("--to {active}")));
+        if let Some(from) = way_back {
+            remedy += &format!(", or return to {from} with {}", self.command("--abort"));
+        }
+        self.problem(NoActiveCluster, active, text, &remedy)
     }
 
     fn why_unreachable(&self) -> Option<ClusterProblem> {
@@ -199,5 +216,48 @@ impl Situation<'_> {
     fn problem(&self, kind: ProblemKind, cluster: &ClusterName, text: String, remedy: &str) -> ClusterProblem {
         let service = Some(self.service.to_string());
         ClusterProblem { kind, cluster: Some(cluster.to_string()), service, text, remedy: remedy.to_owned() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use isthmus_mesh::{
+        single_active::Member,
+        statement::single_active::{Record, Term},
+    };
+
+    use super::*;
+
+    /// Returns the problems that a cluster reports after east has handed the service over to west.
+    fn after_handover(cluster: &str) -> Vec<ClusterProblem> {
+        let cluster: ClusterName = cluster.parse().unwrap();
+        let phase = Phase::Holding { from: "east".parse().unwrap() };
+        let record = Record { term: Term { forced: 0, step: 2 }, active: "west".parse().unwrap(), phase };
+        let mut arbiter = Arbiter::new(cluster.clone(), 1);
+        arbiter.learn(&record.into());
+        let mut member = Member::default();
+        member.has_service = true;
+        let mut facts = Facts::default();
+        facts.members = ["east", "west", "north"].map(|name| (name.parse().unwrap(), member.clone())).into();
+        facts.members.remove(&cluster);
+        let situation = Situation {
+            service: &"shop/db".parse().unwrap(),
+            cluster: &cluster,
+            arbiter: &arbiter,
+            facts: &facts,
+            has_unmeshed_endpoints: false,
+            store_error: None,
+        };
+        situation.problems().into_iter().filter(|problem| problem.kind == NoActiveCluster).collect()
+    }
+
+    #[test]
+    fn both_ends_of_a_handover_report_the_same_unfinished_switchover() {
+        let of_old = after_handover("east");
+
+        assert_eq!(of_old.len(), 1);
+        assert!(of_old[0].remedy.contains("return to east"), "{of_old:?}");
+        assert_eq!(of_old, after_handover("west"));
+        assert_eq!(after_handover("north"), []);
     }
 }

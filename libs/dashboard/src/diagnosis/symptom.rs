@@ -100,6 +100,16 @@ impl Symptom {
         Self { remedy: format!("{}; {clause}", self.remedy), ..self }
     }
 
+    /// Returns what must stay the same while the symptom lasts.
+    pub(super) fn identity(&self) -> (Subject, String) {
+        let mut subject = self.subject.clone();
+        // A switchover waits first for the old cluster and then for the new one, and its clients are held throughout.
+        if subject.kind == ProblemKind::NoActiveCluster {
+            subject.cluster = None;
+        }
+        (subject, self.instance.clone())
+    }
+
     /// Returns the problem without its observers.
     pub(super) fn to_problem(&self, since_ms: u64) -> Problem {
         let Subject { kind, cluster, service } = self.subject.clone();

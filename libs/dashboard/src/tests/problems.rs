@@ -412,6 +412,24 @@ fn a_switchover_is_a_problem_once_it_lasts() {
 }
 
 #[test]
+fn an_unfinished_switchover_stays_a_problem_when_it_reaches_the_new_cluster() {
+    let waiting_for = |cluster: &str| {
+        let (service, cluster) = (Some("shop/db".to_owned()), Some(cluster.to_owned()));
+        let kind = ProblemKind::NoActiveCluster;
+        let problem = ClusterProblem { kind, service, cluster, ..ClusterProblem::default() };
+        status_of(EAST, move |status| status.problems = vec![problem.clone()])
+    };
+    let mut sample = Sample::new(3, 3);
+    let closing = run(&mut sample, 5, waiting_for("us-east-1"));
+
+    let holding = run(&mut sample, 1, waiting_for("us-west-1"));
+
+    assert_eq!(kinds(&holding), [ProblemKind::NoActiveCluster]);
+    assert_eq!(holding.problems[0].cluster.as_deref(), Some("us-west-1"));
+    assert_eq!(holding.problems[0].since_ms, closing.problems[0].since_ms);
+}
+
+#[test]
 fn a_second_writer_comes_before_every_other_problem() {
     let problem = |kind| ClusterProblem { kind, service: Some("shop/db".to_owned()), ..ClusterProblem::default() };
     let mut problems = vec![problem(ProblemKind::Copied); 8];
