@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use openraft::RaftMetrics;
+
 use super::{Member, intervals::POLL_INTERVAL, raft_metrics};
+use crate::raft::TypeConfig;
 
 /// A new member waits this long for the leader to write a snapshot. Afterwards it gets an older one, or the log.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,11 +30,13 @@ pub(super) async fn compact_log(member: Arc<Member>) {
 /// snapshot, and sends its log.
 pub(super) async fn prepare_snapshot_for_learner(member: &Member) {
     let Some((raft, machine, _)) = member.raft.get() else { return };
+    let wanted = machine.min_snapshot_index();
+    let has_snapshot = |metrics: &RaftMetrics<TypeConfig>| metrics.snapshot.map(|last| last.index) >= wanted;
     // These calls fail only at their timeout or if Raft has stopped, and the log serves the new member too.
-    if machine.is_replay_long() {
-        let applied = machine.applied();
+    if !has_snapshot(&raft_metrics(raft)) {
+        // Raft ignores this while it is taking a snapshot already, which then serves as well.
         let _ = raft.trigger().snapshot().await;
-        let _ = raft.wait(Some(SNAPSHOT_TIMEOUT)).metrics(|metrics| metrics.snapshot >= applied, "snapshot").await;
+        let _ = raft.wait(Some(SNAPSHOT_TIMEOUT)).metrics(has_snapshot, "snapshot").await;
     }
     // openraft prefers the log for as long as it has the first entry.
     let metrics = raft_metrics(raft);

@@ -37,12 +37,21 @@ const MIN_LOG_BYTES: usize = 128 << 10;
 /// A new member gets a new snapshot if the log after the last one is larger than that one divided by this number.
 const REPLAY_DIVISOR: usize = 8;
 
-/// What decides when the next snapshot is due, in bytes.
+/// What decides when the next snapshot is due.
 #[derive(Debug, Default)]
 struct Sizes {
+    /// The bytes of the last snapshot, which may still be on its way to the disk.
     last_snapshot: usize,
-    /// The statements and changes of the membership that were applied after the last snapshot.
+    /// The index of its last entry.
+    snapshot_index: Option<u64>,
+    /// The bytes of the statements and changes of the membership that were applied after it.
     log: usize,
+}
+
+impl Sizes {
+    fn after_snapshot(bytes: usize, last: Option<LogIdOf<TypeConfig>>) -> Self {
+        Self { last_snapshot: bytes, snapshot_index: last.map(|id| id.index), log: 0 }
+    }
 }
 
 /// The applied state and its position in the log.
@@ -126,8 +135,9 @@ impl StateMachine {
     ) -> Result<Self, Error> {
         let snapshots = SnapshotFile::new(database);
         let stored = snapshots.read().map_err(|error| Error::from_redb(path, error))?;
-        let sizes = Arc::new(Mutex::new(Sizes { last_snapshot: stored.as_ref().map_or(0, Vec::len), log: 0 }));
+        let stored_bytes = stored.as_ref().map_or(0, Vec::len);
         let applied = stored.map_or_else(|| Ok(Applied::default()), |bytes| decode_stored(path, &bytes))?;
+        let sizes = Arc::new(Mutex::new(Sizes::after_snapshot(stored_bytes, applied.last)));
         Ok(Self {
             applied: Arc::new(RwLock::new(applied)),
             snapshots,
@@ -161,15 +171,17 @@ impl StateMachine {
         sizes.log > sizes.last_snapshot.max(MIN_LOG_BYTES)
     }
 
-    /// Returns true if a new member would have to replay much of the log after the last snapshot.
-    pub(crate) fn is_replay_long(&self) -> bool {
+    /// Returns the lowest index that a snapshot must reach, so that a new member need not replay much of the log after it.
+    /// A small mesh needs none.
+    pub(crate) fn min_snapshot_index(&self) -> Option<u64> {
         let sizes = self.sizes.lock();
-        sizes.log > (sizes.last_snapshot / REPLAY_DIVISOR).max(MIN_LOG_BYTES)
+        let is_replay_long = sizes.log > (sizes.last_snapshot / REPLAY_DIVISOR).max(MIN_LOG_BYTES);
+        if is_replay_long { Some(sizes.snapshot_index.map_or(0, |index| index + 1)) } else { sizes.snapshot_index }
     }
 
-    /// Writes an encoded snapshot to the disk, and returns it.
-    async fn store(&self, snapshot: Vec<u8>) -> io::Result<Vec<u8>> {
-        *self.sizes.lock() = Sizes { last_snapshot: snapshot.len(), log: 0 };
+    /// Writes an encoded snapshot that ends at the entry `last` to the disk, and returns it.
+    async fn store(&self, snapshot: Vec<u8>, last: Option<LogIdOf<TypeConfig>>) -> io::Result<Vec<u8>> {
+        *self.sizes.lock() = Sizes::after_snapshot(snapshot.len(), last);
         let file = self.snapshots.clone();
         blocking::run(move || file.write(&snapshot).map(|()| snapshot)).await
     }
@@ -184,6 +196,7 @@ impl StateMachine {
     /// Deletes the state, before Raft starts.
     pub(crate) fn clear(&self) -> io::Result<()> {
         *self.applied.write() = Applied::default();
+        *self.sizes.lock() = Sizes::default();
         self.snapshots.replace(None)
     }
 
@@ -194,7 +207,9 @@ impl StateMachine {
         let membership = Membership::new(vec![BTreeSet::from([raft_id])], BTreeMap::from([(raft_id, node)]));
         let membership = StoredMembershipOf::<TypeConfig>::new(Some(position), membership.map_err(io_error)?);
         *self.applied.write() = Applied { last: Some(position), membership, state };
-        self.snapshots.replace(Some(&self.encode_snapshot::<TypeConfig>()?.snapshot))?;
+        let snapshot = self.encode_snapshot::<TypeConfig>()?.snapshot;
+        *self.sizes.lock() = Sizes::after_snapshot(snapshot.len(), Some(position));
+        self.snapshots.replace(Some(&snapshot))?;
         Ok(position)
     }
 
@@ -203,7 +218,7 @@ impl StateMachine {
         let applied = self.applied.read().clone();
         let meta = SnapshotMetaOf::<C> { last_log_id: applied.last, last_membership: applied.membership.clone() };
         // A buffer that has to grow is in memory twice. Base64 adds a third to the statements, and unused pages cost nothing.
-        let Sizes { last_snapshot, log } = *self.sizes.lock();
+        let Sizes { last_snapshot, log, .. } = *self.sizes.lock();
         let mut bytes = Vec::with_capacity(last_snapshot + log * 3 / 2 + MIN_LOG_BYTES);
         serde_json::to_writer(&mut bytes, &StoredSnapshot { version: FORMAT_VERSION, applied }).map_err(io_error)?;
         Ok(SnapshotOf::<C, Vec<u8>> { meta, snapshot: bytes })
@@ -220,7 +235,8 @@ impl<C: MeshTypeConfig> RaftSnapshotBuilder<C> for StateMachine {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, Vec<u8>>, io::Error> {
         let machine = self.clone();
         let SnapshotOf::<C, _> { meta, snapshot } = blocking::run(move || machine.encode_snapshot::<C>()).await?;
-        Ok(SnapshotOf::<C, _> { meta, snapshot: self.store(snapshot).await? })
+        let snapshot = self.store(snapshot, meta.last_log_id).await?;
+        Ok(SnapshotOf::<C, _> { meta, snapshot })
     }
 }
 
@@ -291,7 +307,7 @@ impl<C: MeshTypeConfig> RaftStateMachine<C> for StateMachine {
         stored.applied.state.check_common_history(&self.known_history).map_err(foreign_history)?;
         stored.applied.state.check_takeovers(&self.known_history).map_err(foreign_history)?;
         stored.applied.state.check_follows(&self.applied.read().state).map_err(foreign_history)?;
-        self.store(snapshot).await?;
+        self.store(snapshot, meta.last_log_id).await?;
         *self.applied.write() = stored.applied;
         self.notify(StateEvent::SnapshotInstalled);
         Ok(())
@@ -335,9 +351,11 @@ mod tests {
             let entries = futures_util::stream::iter([Ok((entry, None))]);
             RaftStateMachine::<TypeConfig>::apply(&mut machine, entries).await.unwrap();
             assert_eq!(machine.is_snapshot_due(), is_due);
+            assert_eq!(machine.min_snapshot_index().is_some(), is_due);
         }
         RaftSnapshotBuilder::<TypeConfig>::build_snapshot(&mut machine).await.unwrap();
         assert!(!machine.is_snapshot_due());
+        assert_eq!(machine.min_snapshot_index(), Some(2), "a new member waits until Raft knows of this snapshot");
     }
 
     #[tokio::test]
