@@ -97,6 +97,9 @@ def start_patroni_pair(mesh: ProgramMesh, policy: Json) -> tuple[Program, Progra
     mesh.write_objects(CLUSTERS, "policy", [policy])
     urls = ["--listen-client-urls=http://0.0.0.0:2379", f"--advertise-client-urls=http://etcd.{DOMAIN}:2379"]
     mesh.start(EUROPE, "etcd", ["etcd", *urls], [2379])
+    # Patroni crashes if it reaches etcd before that has settled its version.
+    version = f"http://etcd.{DOMAIN}:2379/version"
+    eventually("etcd has a version", lambda: "not_decided" not in mesh.call(EUROPE, "curl", "-fsS", version))
     east = start_patroni(mesh, EAST)
     writers = start_writers(mesh)
     west = start_patroni(mesh, WEST)
