@@ -139,8 +139,8 @@ fn literal_prefix(expression: &str) -> String {
         match letter {
             'a'..='z' | 'A'..='Z' | '0'..='9' | '/' | '-' | '_' => prefix.push(letter),
             '\\' if matches!(letters.peek(), Some('/' | '.' | '-')) => prefix.extend(letters.next()),
-            '.' | '[' | '+' | '$' => break,
-            // It may make the last letter optional.
+            '.' | '[' | '$' => break,
+            // It may make the last letter optional. Even `+` does, if another repetition follows it.
             _ => {
                 prefix.pop();
                 break;

@@ -98,6 +98,15 @@ fn the_most_specific_name_wins() {
     assert_eq!(find(Some("c"), 11), None);
 }
 
+#[test]
+fn a_repetition_of_a_repetition_makes_its_letter_optional() {
+    for expression in ["/a+*b", "/a+{0}b", "/a+??b"] {
+        let uri = Some(StringMatch::Regex(Pattern::new(expression).unwrap()));
+        let route = HttpRoute { matches: vec![HttpMatch { uri, ..HttpMatch::default() }], ..HttpRoute::default() };
+        assert!(RouteTable::new(vec![route]).find(&get("/b")).is_some(), "{expression}");
+    }
+}
+
 fn uri() -> impl Strategy<Value = StringMatch> {
     let parts = vec!["/", "a", "b", "A", ".*", "?", "*", "|", "(a|b)", "[(]", "\\(", "\\/", "{0}", "(?i)", "+", "^"];
     let regex = collection::vec(select(parts), 0..5).prop_map(|parts| Pattern::new(&format!("/{}", parts.concat())));
