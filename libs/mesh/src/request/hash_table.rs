@@ -133,34 +133,66 @@ mod tests {
 
     use super::*;
 
-    const KINDS: [HashTableKind; 2] = [HashTableKind::Ring(512), HashTableKind::Maglev(2003)];
+    const RING: HashTableKind = HashTableKind::Ring(512);
+    const MAGLEV: HashTableKind = HashTableKind::Maglev(2003);
+    const KINDS: [HashTableKind; 2] = [RING, MAGLEV];
 
     fn owners<'a>(kind: HashTableKind, endpoints: &[(&'a str, u32)]) -> Vec<&'a str> {
         let table = HashTable::new(kind, endpoints.iter().copied());
         (0..2000).map(|hash| endpoints[table.find(hash, |_| true).unwrap()].0).collect()
     }
 
+    /// Counts the keys of the other endpoints that move when the first one leaves.
+    fn moved_between_the_others(kind: HashTableKind, endpoints: &[(&str, u32)]) -> usize {
+        let changes = owners(kind, endpoints).into_iter().zip(owners(kind, &endpoints[1..]));
+        changes.filter(|(old, new)| old != new && *old != endpoints[0].0).count()
+    }
+
+    /// Returns the standard deviation of the part of 2,000 keys that an endpoint with this share gets. The keys are a
+    /// random sample, and so are the points of a ring, of which the heaviest endpoint has the configured number.
+    fn deviation(kind: HashTableKind, share: f64, heaviest_share: f64) -> f64 {
+        let of_points = match kind {
+            HashTableKind::Ring(size) => heaviest_share / f64::from(size),
+            HashTableKind::Maglev(_) => 0.0,
+        };
+        (share * (1.0 - share) * (1.0 / 2000.0 + of_points)).sqrt()
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { cases: 12, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
-        fn keys_follow_the_weights_in_any_order_and_stay_when_another_endpoint_leaves(
+        fn keys_follow_the_weights_in_any_order_and_stay_on_a_ring_when_another_endpoint_leaves(
             weights in prop::collection::btree_map("[a-z]{8}", 1..4u32, 2..8),
         ) {
             let mut endpoints: Vec<_> = weights.iter().map(|(name, weight)| (name.as_str(), *weight)).collect();
             endpoints.sort_by_key(|(_, weight)| *weight);
-            for (kind, may_move) in KINDS.into_iter().zip([0, 100]) {
+            let share_of = |weight: u32| f64::from(weight) / f64::from(weights.values().sum::<u32>());
+            let heaviest_share = share_of(*weights.values().max().unwrap());
+            for kind in KINDS {
                 let before = owners(kind, &endpoints);
                 for (name, weight) in &endpoints {
                     let part = before.iter().filter(|owner| *owner == name).count() as f64 / 2000.0;
-                    prop_assert!((part - f64::from(*weight) / f64::from(weights.values().sum::<u32>())).abs() < 0.07);
+                    let share = share_of(*weight);
+                    // Chance exceeds this about once in 500 runs of 5,000 cases.
+                    prop_assert!((part - share).abs() < 5.5 * deviation(kind, share, heaviest_share));
                 }
                 prop_assert_eq!(&before, &owners(kind, &endpoints.iter().rev().copied().collect::<Vec<_>>()));
-                let after = owners(kind, &endpoints[1..]);
-                let moved = before.iter().zip(after).filter(|(old, new)| *old != new && **old != endpoints[0].0);
-                prop_assert!(moved.count() <= may_move);
             }
+            prop_assert_eq!(moved_between_the_others(RING, &endpoints), 0);
         }
+    }
+
+    /// Maglev has no bound for each set of endpoints: many keys move between two that happen to have the same step.
+    #[test]
+    fn few_keys_of_a_maglev_table_move_on_average_when_another_endpoint_leaves() {
+        let moved_in = |set: u32| {
+            let names: Vec<_> = (0..3 + set % 5).map(|number| format!("pod-{set}-{number}")).collect();
+            let endpoints: Vec<_> = names.iter().map(String::as_str).zip([1, 2, 3].into_iter().cycle()).collect();
+            moved_between_the_others(MAGLEV, &endpoints)
+        };
+        let average = (0..20).map(moved_in).sum::<usize>() / 20;
+        assert!(average <= 40, "{average} of 2,000 keys");
     }
 
     #[test]
