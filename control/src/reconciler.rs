@@ -259,7 +259,8 @@ impl Reconciler {
     fn reset_rekeyed_clusters(&mut self, remote_clusters: &RemoteClusters) {
         let Some(previous) = &self.federation.remote_clusters else { return };
         for (name, membership) in &remote_clusters.memberships {
-            if previous.memberships.get(name).is_some_and(|old| old.key != membership.key) {
+            // A cluster that was no member may have a version too: its ejection forgets that only at the next tick.
+            if previous.memberships.get(name).is_none_or(|old| old.key != membership.key) {
                 self.health.reset_version(name);
             }
         }

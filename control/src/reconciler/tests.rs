@@ -1,13 +1,14 @@
-//! What a reconciler keeps of the imports that nobody calls.
+//! What a reconciler keeps of other clusters.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use isthmus_config::compile::LocalCluster;
 use isthmus_mesh::{
     name::ClusterName,
-    statement::{ClusterInfo, Content},
+    statement::{ClusterInfo, Content, Heartbeat},
 };
 use isthmus_runtime::{drain::Drain, readiness::Readiness};
+use isthmus_wire::federation::SignedStatement;
 use serde_json::json;
 
 use super::{
@@ -16,6 +17,7 @@ use super::{
 };
 use crate::{
     api::LargeTable,
+    health::Via,
     metrics::Metrics,
     objects::SourceSnapshot,
     remote_clusters::{Membership, RemoteClusters},
@@ -46,6 +48,11 @@ fn setup(state_dir: &std::path::Path) -> Setup {
     }
 }
 
+fn membership_of_west(key: u8) -> Membership {
+    let trust_domain = "west.mesh.test".parse().unwrap();
+    Membership { trust_domain, roots: vec![], key: vec![key], addresses: vec![], operator: false }
+}
+
 /// Returns the statements of west, which exports `shop/cart` with this many ready endpoints.
 fn west(ready: u32) -> Input {
     let export =
@@ -58,10 +65,8 @@ fn west(ready: u32) -> Input {
     let contents = [export, summary].map(|json| serde_json::from_value::<Content>(json).unwrap());
     let contents = contents.into_iter().chain([Content::ClusterInfo(ClusterInfo::default())]).map(Arc::new);
     let name: ClusterName = "west".parse().unwrap();
-    let trust_domain = "west.mesh.test".parse().unwrap();
-    let membership = Membership { trust_domain, roots: vec![], key: vec![1], addresses: vec![], operator: false };
     Input::RemoteClusters(Arc::new(RemoteClusters {
-        memberships: [(name.clone(), membership)].into(),
+        memberships: [(name.clone(), membership_of_west(1))].into(),
         contents: [(name, Arc::new(contents.collect()))].into(),
         ..RemoteClusters::default()
     }))
@@ -115,4 +120,25 @@ async fn an_import_stays_packed_through_changes_tables_and_the_catalog() {
 
     assert!(reconciler.snapshots().borrow().as_ref().unwrap().get("service/shop/cart").is_some());
     assert_eq!(unpacked(&reconciler), ["service/shop/cart"], "a lookup unpacks only what it asks for");
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_ejected_and_joins_again_between_two_ticks_is_heard() {
+    let directory = tempfile::tempdir().unwrap();
+    let (task, _handle) = Task::open(setup(directory.path()), Readiness::new().require("model")).unwrap();
+    let mut reconciler = task.reconciler;
+    let west_with_key = |key: Option<u8>| {
+        let memberships = key.map(|key| ("west".parse().unwrap(), membership_of_west(key))).into_iter().collect();
+        Input::RemoteClusters(Arc::new(RemoteClusters { memberships, ..RemoteClusters::default() }))
+    };
+    let heartbeat = |number| {
+        let content = serde_json::to_vec(&Content::Heartbeat(Heartbeat::default())).unwrap();
+        Input::Heartbeat(SignedStatement { cluster: "west".into(), epoch: 1, number, content, ..Default::default() })
+    };
+
+    // The new installation has the same epoch as the old one, and counts from the start.
+    for input in [west_with_key(Some(1)), heartbeat(500), west_with_key(None), west_with_key(Some(2)), heartbeat(1)] {
+        reconciler.handle(input.into());
+    }
+    assert_eq!(reconciler.metrics.heartbeats_received.with_label_values(&[Via::Member.as_str()]).get(), 2);
 }
