@@ -10,13 +10,16 @@ from scenarios.monitoring.servers import Prometheus, running
 HERE = Path(__file__).parent
 NAMES = (EAST, WEST)
 FIRST_NUMBER = 232
+# Once this file exists, traffic.sh asks for no more server errors.
+END_OF_ERRORS = "end-of-errors"
 
 
 def start(mesh: LocalMesh, work: Path, stack: ExitStack) -> Path:
     """Starts the mesh and its traffic, and returns the configuration for Prometheus that `isthmus up` has written."""
     stack.enter_context(mesh.running("--no-ingress", "--clusters", len(NAMES), first_number=FIRST_NUMBER))
     proxy = ["--proxytunnel", "--proxy", f"http://{mesh.address(WEST, 'curl')}:{PROXY_PORT}", "--noproxy", ""]
-    stack.enter_context(running(["sh", HERE / "traffic.sh", "echo.bookinfo.svc.clusterset.local", *proxy], work / "traffic.log"))
+    traffic = ["env", f"END_OF_ERRORS={work / END_OF_ERRORS}", "sh", HERE / "traffic.sh", "echo.bookinfo.svc.clusterset.local"]
+    stack.enter_context(running([*traffic, *proxy], work / "traffic.log"))
     # The health port of control stands for a server outside the mesh.
     outside = f"http://{mesh.control(EAST)}:15021/healthz?[1-900]"
     stack.enter_context(running(["curl", "-sS", "--rate", "1/s", *proxy[1:], outside], work / "outside.log"))
@@ -38,11 +41,13 @@ def check_telemetry(prometheus: Prometheus, mesh: LocalMesh) -> None:
     print(f"Telemetry changes the metrics, and Prometheus has exemplars such as {found[0]['exemplars'][0]['labels']}", flush=True)
 
 
-def check_alerts(prometheus: Prometheus, mesh: LocalMesh) -> None:
+def check_alerts(prometheus: Prometheus, mesh: LocalMesh, work: Path) -> None:
+    prometheus.wait_for('ALERTS{alertname="IsthmusMeshProblem",kind="errors",service="bookinfo/echo"}')
+    (work / END_OF_ERRORS).touch()
     prometheus.wait_for("absent(ALERTS)")
     mesh.isthmus("service", "evacuate", "reviews.bookinfo", "--from", "us-east")
     prometheus.wait_for('ALERTS{alertname="IsthmusServiceFailedOver",local_cluster="us-east",service="bookinfo/reviews"}')
     mesh.isthmus("cluster", "kill", "us-east")
     for alert in ["IsthmusClusterUnreachable", "IsthmusQuorumLost"]:
         prometheus.wait_for(f'ALERTS{{alertname="{alert}",local_cluster="us-west"}}')
-    print("no alert is pending in a healthy mesh; an evacuation and a lost cluster raise theirs", flush=True)
+    print("no alert is pending in a healthy mesh; errors, an evacuation and a lost cluster raise theirs", flush=True)
