@@ -22,10 +22,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[cfg(target_os = "linux")]
 const MAX_REUSED_ALLOCATION_KIB: std::ffi::c_long = 4 << 10;
 
+#[cfg(target_os = "linux")]
+fn configure_allocator() {
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_max_object_size, MAX_REUSED_ALLOCATION_KIB);
+}
+
 /// Runs a program, and prints its error.
 pub fn run(program: impl FnOnce() -> anyhow::Result<()>) -> ExitCode {
     #[cfg(target_os = "linux")]
-    mimalloc::option_set(mimalloc::sys::mi_option_arena_max_object_size, MAX_REUSED_ALLOCATION_KIB);
+    configure_allocator();
     version::set_commit(env!("ISTHMUS_BUILD_COMMIT"));
     match use_named_cluster_domain().and_then(|()| program()) {
         Ok(()) => ExitCode::SUCCESS,
@@ -66,4 +71,26 @@ pub fn use_cluster_domain_of_pod() {
 /// Fails if the file cannot be read, or is invalid.
 pub fn load_config<'a, T>(file: &'a Path, load: fn(&'a Path) -> Result<T, ConfigError>) -> anyhow::Result<T> {
     load(file).with_context(|| format!("cannot use the configuration {}", file.display()))
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::{collections::HashSet, hint::black_box};
+
+    use super::*;
+
+    /// mimalloc keeps a table for each address that it has ever used, so new addresses are a leak. `.cargo/config.toml`
+    /// has the setting that prevents it.
+    #[test]
+    fn large_allocations_reuse_their_addresses() {
+        const ALLOCATIONS: usize = 200;
+        configure_allocator();
+        let size = usize::try_from(MAX_REUSED_ALLOCATION_KIB + 512).unwrap() << 10;
+
+        let addresses: HashSet<usize> =
+            (0..ALLOCATIONS).map(|_| black_box(Vec::<u8>::with_capacity(size)).as_ptr().addr()).collect();
+
+        // Other tests may map memory meanwhile, which moves some allocations.
+        assert!(addresses.len() < ALLOCATIONS / 2, "{} addresses for {ALLOCATIONS} allocations", addresses.len());
+    }
 }
