@@ -52,10 +52,10 @@ const KEYS: &[OwnKey] = &[
     OwnKey { key: "isthmus.dev/dataplane-mode", label_of: &["Namespace", POD], annotation_of: &[] },
 ];
 
-/// The names of the keys that the mesh and its commands write.
+/// The names of the keys that the mesh, its chart and its commands write.
 const WRITTEN_BY_MESH: &str = "allocated-addresses changed-by check configuration deleted-with-release dropped-field \
-    import-name import-namespace import-pod injected managed-gateway migrated-from migration placeholder release status \
-    uninstalling";
+    import-name import-namespace import-pod injected managed-gateway migrated-from migration placeholder ports release \
+    status uninstalling";
 
 impl OwnKey {
     fn name(&self) -> &'static str {

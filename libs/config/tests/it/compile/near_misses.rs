@@ -63,6 +63,13 @@ fn right_keys_and_foreign_keys_are_not_reported() {
 }
 
 #[test]
+fn the_manifests_of_the_mesh_itself_are_not_reported() {
+    let messages = analyzed(&[include_str!("../../../../../deploy/kustomize/base/isthmus.yaml")]).messages;
+    let reasons: Vec<_> = messages.into_iter().map(|message| message.reason).collect();
+    assert_eq!(reasons, [""; 0]);
+}
+
+#[test]
 fn a_region_that_no_cluster_has_is_reported_once_other_clusters_are_known() {
     for (spec, field) in [
         ("constraints: {regions: [EU, east, west, '@SameAsImporter@']}", "spec.constraints.regions"),
