@@ -11,6 +11,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use isthmus_config::compile::Contents;
 use isthmus_config::compile::{
     AddressIndexes, Compilation, FailoverByService, Imports, Inputs, IsIdle, RemoteInput, Resources, Rollouts,
+    WorkloadKey,
     finding_list::{part_of_file, replace_files},
     ingress::gateway_api::status::SharedStatuses,
 };
@@ -130,6 +131,11 @@ impl Compiler {
     /// Sets the inherited policies of the next compilations.
     pub(super) fn inherit(&mut self, policies: Arc<[InheritedPolicy]>) {
         self.compilation.inherit(policies);
+    }
+
+    /// Takes note that a node proxy has withdrawn a pod.
+    pub(super) fn withdraw(&mut self, pod: WorkloadKey) {
+        self.unregistered.withdraw(pod);
     }
 
     pub(super) fn manager_fences(&self, service: &ServiceName) -> bool {

@@ -184,7 +184,10 @@ impl Reconciler {
         let now = self.now_ms();
         // A stream has no client once its node proxy has opened a newer one for the pod.
         let Some(id) = self.clients.set_left(stream).and_then(|name| name.parse().ok()) else { return };
+        let Some(workload) = self.registry.endpoints().get(&id) else { return };
+        let pod = (workload.identity.namespace().into(), id.clone());
         if self.registry.unregister(stream, &id, now) {
+            self.compiler.withdraw(pod);
             self.schedule.request();
         }
     }

@@ -266,6 +266,28 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_withdrawn_pod_is_called_in_plaintext_until_it_registers_again_although_it_counts_as_ambient() {
+        use SidecarState::{Absent, Registered, Unregistered};
+        let proxy = [Arc::new(registered("reviews-1.shop", EndpointState::Ready))];
+        for has_gate in [false, true] {
+            let pods = labelled("ambient", has_gate);
+            let mut converter = Converter::default();
+            let pod = converter.convert(&pods, &proxy)[0].key();
+
+            converter.unregistered.withdraw(pod.clone());
+            assert_eq!(converter.convert(&pods, &[])[0].sidecar, Absent);
+            assert_eq!(converter.convert(&pods, &proxy)[0].sidecar, Registered);
+            assert_eq!(converter.convert(&pods, &[])[0].sidecar, Unregistered, "its proxy is only away");
+
+            // Another generation of the proxy still registers the pod, so the withdrawal has no effect later.
+            converter.convert(&pods, &proxy);
+            converter.unregistered.withdraw(pod);
+            assert_eq!(converter.convert(&pods, &proxy)[0].sidecar, Registered);
+            assert_eq!(converter.convert(&pods, &[])[0].sidecar, Unregistered);
+        }
+    }
+
+    #[test]
     fn a_pod_is_of_istio_only_beside_an_istio_and_unless_it_is_of_this_mesh() {
         use SidecarState::{Absent, Istio, Unregistered};
         for (knows_istio, is_injected, expected) in

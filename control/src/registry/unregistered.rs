@@ -20,9 +20,12 @@ pub struct UnregisteredPods {
     pods_by_address: ByAddress,
     registered: WorkloadSet,
     registered_by_address: ByAddress,
-    /// The pods that became ambient while they ran, until they register. Their gate has been passed and holds nothing back,
-    /// so clients go on calling them in plaintext. Otherwise labelling a namespace again would be an outage.
-    joining: BTreeSet<WorkloadKey>,
+    /// The pods that became ambient while they ran, or that their proxy has withdrawn, until they register. Their gate has
+    /// been passed and holds nothing back, so clients call them in plaintext. Otherwise labelling a namespace again would be
+    /// an outage.
+    uncaptured: BTreeSet<WorkloadKey>,
+    /// The pods that were withdrawn since the last compilation.
+    withdrawn: BTreeSet<WorkloadKey>,
     /// The ambient pods that have registered. While their proxy is away, clients must not fall back to plaintext.
     enrolled: BTreeSet<WorkloadKey>,
     /// The registered workloads and all other pods.
@@ -36,13 +39,22 @@ pub struct UnregisteredPods {
 struct ByAddress(HashMap<IpAddr, BTreeSet<WorkloadKey>>);
 
 impl UnregisteredPods {
+    /// Takes note that a node proxy has withdrawn a pod, which it does once the pod's inbound traffic is no longer captured.
+    ///
+    /// The pod may still count as ambient here. An agent that is removed releases its pods at once, while a control plane
+    /// that is being replaced keeps its old settings for up to a minute.
+    pub(crate) fn withdraw(&mut self, key: WorkloadKey) {
+        self.withdrawn.insert(key);
+    }
+
     /// Returns the registered workloads with all other pods. Those that did not change are the same allocation as before.
     pub fn add_to(&mut self, registered: &WorkloadSet, pods: &Arc<Pods>, trust_domain: &TrustDomain) -> &WorkloadSet {
         let mut outdated = self.follow_pods(pods);
         outdated.extend(self.follow_registered(registered));
+        outdated.extend(self.follow_withdrawals());
         for key in outdated {
             if registered.get(&key).is_some() {
-                self.joining.remove(&key);
+                self.uncaptured.remove(&key);
                 if self.pod(&key).is_some_and(|pod| pod.ambient().is_some()) {
                     self.enrolled.insert(key.clone());
                 }
@@ -75,16 +87,27 @@ impl UnregisteredPods {
         changed
     }
 
-    /// Records whether a pod is joining.
+    /// Returns the keys of the ambient pods that were withdrawn.
+    fn follow_withdrawals(&mut self) -> BTreeSet<WorkloadKey> {
+        let mut withdrawn = std::mem::take(&mut self.withdrawn);
+        withdrawn.retain(|key| self.pod(key).is_some_and(|pod| pod.ambient().is_some()));
+        for key in &withdrawn {
+            self.enrolled.remove(key);
+            self.uncaptured.insert(key.clone());
+        }
+        withdrawn
+    }
+
+    /// Records whether a pod has become ambient while it ran.
     fn follow_mode(&mut self, key: &WorkloadKey, old: Option<&Pod>, new: Option<&Pod>) {
         let uid = |pod: &Pod| pod.node_pod.as_ref().map(|pod| pod.uid.clone());
         match old.zip(new).filter(|(old, new)| new.ambient().is_some() && uid(old) == uid(new)) {
             Some((old, _)) if old.ambient().is_none() && !old.addresses.is_empty() => {
-                self.joining.insert(key.clone());
+                self.uncaptured.insert(key.clone());
             }
             Some(_) => {}
             None => {
-                self.joining.remove(key);
+                self.uncaptured.remove(key);
                 self.enrolled.remove(key);
             }
         }
@@ -120,7 +143,7 @@ impl UnregisteredPods {
         if pod.addresses.iter().any(|address| self.registered_by_address.0.contains_key(address)) {
             return None;
         }
-        let waits_at_gate = pod.ambient().is_some_and(|pod| pod.has_gate) && !self.joining.contains(key);
+        let waits_at_gate = pod.ambient().is_some_and(|pod| pod.has_gate) && !self.uncaptured.contains(key);
         let is_in_mesh = waits_at_gate || self.enrolled.contains(key) || pods::will_register(namespace, pod);
         // The pods of this mesh have Istio's labels too, so that Istio's proxies use mutual TLS towards them.
         let is_of_istio = self.knows_istio && pod.istio.is_some() && pod.ambient().is_none();
