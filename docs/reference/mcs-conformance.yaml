@@ -271,5 +271,5 @@ total: 28
 implementation:
     organization: isthmus
     project: isthmus
-    version: 0.5.0
+    version: 0.6.0
     url: https://isthmus.dev
