@@ -181,7 +181,7 @@ impl Diagnosis {
         self.failed_ratio = requests.failed_ratio;
         self.denied_ratio = requests.denied_ratio;
         let differences = latency::differences(state, &requests, &published);
-        let differences = differences.iter().map(|(from, deviation)| Call { from, deviation });
+        let differences = differences.iter().map(|(from, deviation)| Call::new(state, from, deviation));
         let calls: Vec<_> = published.iter().copied().chain(differences).collect();
         self.of_requests.clear();
         self.blames.clear();

@@ -249,7 +249,7 @@ impl<'a, 'g> Family<'a, 'g> {
     fn is_distance(&self, state: &State, end: Key<'a>) -> bool {
         let Some(harm) = self.graph.harms.get(&end).filter(|harm| harm.is_only_slow()) else { return false };
         let is_far = |call: &Call<'_>| latency::is_distance(state, *call);
-        let is_slow = |call: &Call<'_>| call.deviation.is_active() && latency::is_slow(state, *call);
+        let is_slow = |call: &Call<'_>| call.is_active && latency::is_slow(state, *call);
         let calls = harm.leading();
         calls.iter().any(is_far) && !calls.iter().any(is_slow)
     }

@@ -17,6 +17,23 @@ const MAX_OLDER_CALLS: usize = 20_000;
 pub(super) struct Call<'a> {
     pub(super) from: &'a ClusterName,
     pub(super) deviation: &'a Deviation,
+    /// True if it still harms requests.
+    pub(super) is_active: bool,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new(state: &State, from: &'a ClusterName, deviation: &'a Deviation) -> Self {
+        // A standby is called only during faults, so its calls look rare, and their next failure seems to be due. But their
+        // silence means that the requests are served elsewhere again.
+        let goes_to_standby = || {
+            let place = state.route(from, &deviation.service).and_then(|route| {
+                route.places().find_map(|(cluster, place)| (cluster == deviation.cluster).then_some(place))
+            });
+            place.is_some_and(|place| place.traffic <= 0.0)
+        };
+        let is_active = deviation.is_active() && (deviation.is_recent() || !goes_to_standby());
+        Self { from, deviation, is_active }
+    }
 }
 
 /// The reviews on behalf of older clusters.
@@ -57,10 +74,10 @@ impl OlderClusters {
 
     /// Returns the deviations of all clusters that report, whatever their release.
     pub(super) fn with_published<'a>(&'a self, state: &'a State) -> impl Iterator<Item = Call<'a>> {
-        state.reporting().flat_map(|(from, summary)| {
+        state.reporting().flat_map(move |(from, summary)| {
             let reviewed = self.0.get(from).map(|reviewed| &reviewed.deviations);
             let deviations = summary.traffic.deviations.as_ref().or(reviewed);
-            deviations.into_iter().flat_map(|all| &all.list).map(move |deviation| Call { from, deviation })
+            deviations.into_iter().flat_map(|all| &all.list).map(move |deviation| Call::new(state, from, deviation))
         })
     }
 }

@@ -50,7 +50,7 @@ impl<'a> Fault<'a> {
         let gravest = calls.iter().map(gravity).min();
         calls.retain(|call| Some(gravity(call)) == gravest);
         let worst = calls.iter().max_by(|a, b| a.deviation.excess_rps().total_cmp(&b.deviation.excess_rps()));
-        let Some(Call { from: client, deviation }) = worst.copied() else { return vec![] };
+        let Some(Call { from: client, deviation, .. }) = worst.copied() else { return vec![] };
         let (kind, text) = describe(deviation, share(requests, key, &calls));
         vec![Self { kind, service: key.service, cluster, client, text, declines: None, deviation: Some(deviation) }]
     }
@@ -114,11 +114,11 @@ fn describe(deviation: &Deviation, share: f64) -> (ProblemKind, String) {
             let text = format!("{service} answers {amount} {noun} in {cluster}, and their callers still wait");
             (ProblemKind::Hanging, text)
         }
-        // The cluster serves its other callers well.
+        // The cluster serves its other callers well, and other clusters may serve this caller well.
         _ if share <= DEGRADED_ABOVE => {
             let part = percent(f64::from(deviation.share));
             let caller = caller_name(&deviation.caller);
-            (ProblemKind::RequestsFail, format!("{part} of the requests of {caller} to {service} fail"))
+            (ProblemKind::RequestsFail, format!("{part} of the requests of {caller} to {service} in {cluster} fail"))
         }
         _ if deviation.is_hang() => {
             (ProblemKind::Hanging, format!("{service} leaves {part} of its {noun} unanswered in {cluster}"))

@@ -33,7 +33,7 @@ const MIN_COMPARED_RPS: f64 = 2.0;
 const ALWAYS_MS: u64 = 3_600_000;
 
 /// Returns true if a deviation of latency is large enough to be reported.
-pub(super) fn is_slow(state: &State, Call { from, deviation }: Call<'_>) -> bool {
+pub(super) fn is_slow(state: &State, Call { from, deviation, .. }: Call<'_>) -> bool {
     let usual_ms = f64::from(deviation.usual_ms);
     let slow_ms = f64::from(deviation.detail);
     let round_trip_ms = round_trip_ms(state, from, &deviation.cluster);
@@ -51,7 +51,7 @@ pub(super) fn is_slow(state: &State, Call { from, deviation }: Call<'_>) -> bool
 }
 
 /// Returns true if the way to another cluster accounts for a deviation of latency.
-pub(super) fn is_distance(state: &State, Call { from, deviation }: Call<'_>) -> bool {
+pub(super) fn is_distance(state: &State, Call { from, deviation, .. }: Call<'_>) -> bool {
     let added_ms = f64::from(deviation.detail - deviation.usual_ms);
     let has_moved = !deviation.usual_cluster.is_empty();
     let travel_ms = ROUND_TRIPS * round_trip_ms(state, from, &deviation.cluster);

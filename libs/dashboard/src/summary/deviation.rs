@@ -135,7 +135,12 @@ impl Deviation {
     /// Returns true if it still harms requests.
     pub(crate) fn is_active(&self) -> bool {
         let missing = self.excess_rps() * self.quiet_ms as f64 / 1000.0;
-        !self.has_ended && (self.quiet_ms <= MIN_QUIET_MS || missing < QUIET_REQUESTS)
+        !self.has_ended && (self.is_recent() || missing < QUIET_REQUESTS)
+    }
+
+    /// Returns true if it has harmed a request in the last seconds.
+    pub(crate) fn is_recent(&self) -> bool {
+        self.quiet_ms <= MIN_QUIET_MS
     }
 
     /// Returns true if it is no chance.

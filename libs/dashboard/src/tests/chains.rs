@@ -180,6 +180,22 @@ fn three_failures_of_a_rare_call_weigh_as_much_as_three_of_a_busy_one() {
 }
 
 #[test]
+fn the_rare_failures_at_a_standby_are_over_once_it_gets_no_more_requests() {
+    for (cluster, a_minute_later) in [("us-west-1", vec![]), ("us-east-1", vec!["payment"])] {
+        let usual = [call("front", "payment", 30)];
+        let mut story = Story::after(&[usual[0].clone(), call("cron", "payment", 1)]).with_standbys("payment");
+        let failure = [usual[0].clone(), call("cron", "payment", 1).to(cluster).failed(1)];
+        for _ in 0..3 {
+            story.windows(1, &failure);
+            story.windows(24, &usual);
+        }
+        let situation = story.windows(1, &failure);
+        assert!(situation.problems[0].text.contains(cluster), "{situation:?}");
+        assert_eq!(order(&story.windows(12, &usual)), a_minute_later, "{cluster}");
+    }
+}
+
+#[test]
 fn the_candidates_are_named_if_a_call_has_failed_at_the_same_time_but_is_too_rare() {
     let pages = |front, auth| [call("visitors", "front", 100).failed(front), call("front", "auth", 4).failed(auth)];
     let situation = Story::after(&pages(0, 0)).windows(6, &pages(100, 4));

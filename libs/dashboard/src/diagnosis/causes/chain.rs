@@ -28,7 +28,7 @@ fn place(service: &str, cluster: &str) -> ChainHop {
     ChainHop { service: service.to_owned(), cluster: cluster.to_owned(), ..ChainHop::default() }
 }
 
-fn hop(Call { from, deviation }: Call<'_>) -> ChainHop {
+fn hop(Call { from, deviation, .. }: Call<'_>) -> ChainHop {
     let protocol = match deviation.protocol() {
         Protocol::Unknown => "",
         Protocol::Http => "http",

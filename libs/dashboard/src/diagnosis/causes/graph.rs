@@ -147,7 +147,7 @@ impl<'a> Graph<'a> {
 
 fn may_move_requests(key: Key<'_>, harm: &Harm<'_>) -> bool {
     // Nothing shows the end of a delay while no request gets through, but that delay is not what stops them.
-    let is_past_delay = harm.is_only_slow() && !harm.calls.iter().any(|call| call.deviation.is_active());
+    let is_past_delay = harm.is_only_slow() && !harm.calls.iter().any(|call| call.is_active);
     harm.is_significant() && !harm.has_ended() && !is_past_delay && !follows_from_move(key, harm)
 }
 

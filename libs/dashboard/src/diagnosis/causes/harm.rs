@@ -59,8 +59,8 @@ impl<'a> Key<'a> {
 
 pub(super) fn harms<'a>(state: &'a State, calls: &[Call<'a>]) -> Harms<'a> {
     let mut harms = Harms::new();
-    let delays = calls.iter().map(|call| call.deviation).filter(|one| one.signal() == Signal::Latency);
-    let delays = delays.filter(|one| one.is_significant() && one.is_active());
+    let active = calls.iter().filter(|call| call.is_active).map(|call| call.deviation);
+    let delays = active.filter(|one| one.signal() == Signal::Latency && one.is_significant());
     let delayed: BTreeSet<_> = delays.map(|one| one.service.as_str()).collect();
     for call in calls {
         let harm = harms.entry(Key::of(call.deviation)).or_default();
@@ -81,10 +81,10 @@ pub(super) fn harms<'a>(state: &'a State, calls: &[Call<'a>]) -> Harms<'a> {
         }
     }
     for harm in harms.values_mut() {
-        harm.has_incident = harm.calls.iter().any(|Call { from, deviation }| {
+        harm.has_incident = harm.calls.iter().any(|&Call { from, deviation, is_active }| {
             let is_rejection = incidents.get(&[from.as_str(), &deviation.caller, &deviation.service]);
             let signal = is_rejection.map(|it| if *it { Signal::Statuses } else { Signal::Failures });
-            deviation.is_active() && signal == Some(deviation.signal())
+            is_active && signal == Some(deviation.signal())
         });
         // A sidecar declines only after several failures, of which each caller may have seen few.
         harm.is_evident |= harm.has_active(Signal::Declines) && harm.has_active(Signal::Failures);
@@ -150,7 +150,7 @@ impl<'a> Harm<'a> {
     }
 
     pub(super) fn has_active(&self, signal: Signal) -> bool {
-        self.calls.iter().any(|call| call.deviation.signal() == signal && call.deviation.is_active())
+        self.calls.iter().any(|call| call.deviation.signal() == signal && call.is_active)
     }
 }
 
@@ -185,7 +185,7 @@ fn is_evident(state: &State, call: Call<'_>, delayed: &BTreeSet<&str>) -> bool {
         Signal::Declines => is_confirmed,
         Signal::Unknown => false,
     };
-    is_evident && deviation.is_active() && f64::from(deviation.share) > DEGRADED_ABOVE
+    is_evident && call.is_active && f64::from(deviation.share) > DEGRADED_ABOVE
 }
 
 /// Returns true if more requests fail than is tolerated, by a margin that chance rarely gives.

@@ -41,12 +41,9 @@ impl<'a> Roles<'a> {
 
     /// Returns true if a client that serves nothing itself gets bad answers, or none.
     pub(super) fn fails_entry(&self, harm: &Harm<'_>) -> bool {
-        harm.leading().iter().any(|Call { deviation, .. }| {
+        harm.leading().iter().any(|&Call { deviation, is_active, .. }| {
             let is_lost = !matches!(deviation.signal(), Signal::Latency | Signal::Declines);
-            is_lost
-                && deviation.is_active()
-                && !is_on_its_way(deviation)
-                && !self.servers.contains(deviation.caller.as_str())
+            is_lost && is_active && !is_on_its_way(deviation) && !self.servers.contains(deviation.caller.as_str())
         })
     }
 }

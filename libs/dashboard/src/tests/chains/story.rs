@@ -119,6 +119,13 @@ impl Story {
         story
     }
 
+    /// Gives a service a route, on which the east is the first choice and the other clusters are standbys.
+    pub(super) fn with_standbys(mut self, service: &str) -> Self {
+        // The first two services of a sample have other routes.
+        self.sample.services.extend(["team-0/service-1".to_owned(), format!("shop/{service}")]);
+        self
+    }
+
     pub(super) fn windows(&mut self, count: usize, calls: &[Call]) -> Situation {
         (0..count).map(|_| self.window(calls)).fold(Situation::default(), |_, last| last)
     }
