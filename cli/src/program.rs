@@ -87,8 +87,11 @@ mod tests {
         configure_allocator();
         let size = usize::try_from(MAX_REUSED_ALLOCATION_KIB + 512).unwrap() << 10;
 
-        let addresses: HashSet<usize> =
-            (0..ALLOCATIONS).map(|_| black_box(Vec::<u8>::with_capacity(size)).as_ptr().addr()).collect();
+        let mut addresses = HashSet::new();
+        for _ in 0..ALLOCATIONS {
+            let allocation = black_box(Vec::<u8>::with_capacity(size));
+            addresses.insert(allocation.as_ptr().addr());
+        }
 
         // Other tests may map memory meanwhile, which moves some allocations.
         assert!(addresses.len() < ALLOCATIONS / 2, "{} addresses for {ALLOCATIONS} allocations", addresses.len());
