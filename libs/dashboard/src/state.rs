@@ -151,7 +151,12 @@ impl<'a> Route<'a> {
     }
 
     pub(crate) fn place(self, cluster: &ClusterName) -> Option<&'a Place> {
-        self.places().find(|(name, _)| *name == cluster.as_str()).map(|(_, place)| place)
+        self.place_named(cluster.as_str())
+    }
+
+    /// Does the same for a name from a summary, which is only text.
+    pub(crate) fn place_named(self, cluster: &str) -> Option<&'a Place> {
+        self.places().find(|(name, _)| *name == cluster).map(|(_, place)| place)
     }
 
     pub(crate) fn has_limit(self) -> bool {

@@ -26,9 +26,7 @@ impl<'a> Call<'a> {
         // A standby is called only during faults, so its calls look rare, and their next failure seems to be due. But their
         // silence means that the requests are served elsewhere again.
         let goes_to_standby = || {
-            let place = state.route(from, &deviation.service).and_then(|route| {
-                route.places().find_map(|(cluster, place)| (cluster == deviation.cluster).then_some(place))
-            });
+            let place = state.route(from, &deviation.service).and_then(|route| route.place_named(&deviation.cluster));
             place.is_some_and(|place| place.traffic <= 0.0)
         };
         let is_active = deviation.is_active() && (deviation.is_recent() || !goes_to_standby());
