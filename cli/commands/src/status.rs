@@ -63,7 +63,7 @@ pub async fn run(target: &MeshTarget, output: OutputArgs) -> Result<()> {
         add_view(&mut rows, mesh.as_ref(), &situation)?;
         return table::print(&Value::Array(rows), output, &COLUMNS);
     }
-    headline::print(Some(&situation), &tables(mesh.as_ref(), rows, Healthy::as_asked())?);
+    headline::print(&situation, &tables(mesh.as_ref(), rows, Healthy::as_asked())?);
     Ok(())
 }
 

@@ -114,14 +114,14 @@ pub fn render(situation: Option<&Situation>) -> String {
 }
 
 /// Prints the situation with the tables of `isthmus status`.
-pub fn print(situation: Option<&Situation>, tables: &str) {
+pub fn print(situation: &Situation, tables: &str) {
     stdout::write_text(&arrange(situation, tables, std::io::stdout().is_terminal().then(TerminalSize::current)));
 }
 
 /// Puts the situation where it is seen: first in a pipe or a file, and last in a terminal, where the top scrolls off.
-fn arrange(situation: Option<&Situation>, tables: &str, terminal: Option<TerminalSize>) -> String {
-    let diagnosis = render(situation);
-    let Some((situation, size)) = situation.zip(terminal) else { return diagnosis + tables };
+fn arrange(situation: &Situation, tables: &str, terminal: Option<TerminalSize>) -> String {
+    let diagnosis = render(Some(situation));
+    let Some(size) = terminal else { return diagnosis + tables };
     let wrapped = fit(&diagnosis, Some(size.columns));
     let rows: usize = wrapped.lines().map(|line| line.chars().count().div_ceil(size.columns).max(1)).sum();
     if rows < size.rows {
@@ -223,8 +223,7 @@ mod tests {
     #[test]
     fn the_diagnosis_comes_first_in_a_pipe_and_stays_on_the_screen_of_a_terminal() {
         let down = situation(Level::Warning, "west is down.", &[(ProblemKind::NoPath, "west")]);
-        let text =
-            |rows: Option<usize>| arrange(Some(&down), "table\n", rows.map(|rows| TerminalSize { rows, columns: 80 }));
+        let text = |rows: Option<usize>| arrange(&down, "table\n", rows.map(|rows| TerminalSize { rows, columns: 80 }));
         assert_eq!(text(None), "west is down.\n! NoPath west\n\ntable\n");
         assert_eq!(text(Some(24)), "table\n\nwest is down.\n! NoPath west\n");
         assert!(text(Some(2)).ends_with("\n\nwest is down.\n"));

@@ -6,7 +6,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use isthmus_access::target::MeshTarget;
 use isthmus_args::ProcessArgs;
-use isthmus_dashboard::api::overview::{Mesh, Situation};
+use isthmus_dashboard::api::{
+    Level,
+    overview::{Mesh, Situation},
+};
 use isthmus_localmesh::{
     command_socket::{self, MeshCommand},
     state::StateDir,
@@ -60,7 +63,7 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
     let mesh = headline::find(&MeshTarget::Local(state.clone())).await;
     match describe(response, mesh, output)? {
         Description::Document(document) => stdout::write_line(document),
-        Description::Tables { situation, tables } => headline::print(situation.as_ref(), &tables),
+        Description::Tables { situation, tables } => headline::print(&situation, &tables),
     }
     Ok(())
 }
@@ -68,7 +71,7 @@ pub async fn status(state: &StateDir, output: OutputArgs) -> Result<()> {
 /// What `isthmus status` prints.
 enum Description {
     Document(String),
-    Tables { situation: Option<Situation>, tables: String },
+    Tables { situation: Situation, tables: String },
 }
 
 /// `response` is that of `isthmus up`, and `mesh` is what control says.
@@ -92,7 +95,16 @@ fn describe(mut response: Value, mut mesh: Option<Mesh>, output: OutputArgs) -> 
     }
     let status = status.context("the status cannot be read, so the mesh may run another release; use -o json")?;
     let tables = tables(&status, mesh.as_ref())?;
-    Ok(Description::Tables { situation: situation.cloned(), tables })
+    Ok(Description::Tables { situation: situation.cloned().unwrap_or_else(unknown_situation), tables })
+}
+
+/// Processes that hang still run, so the tables alone could look healthy.
+fn unknown_situation() -> Situation {
+    let mut unknown = Situation::default();
+    unknown.level = Level::Warning;
+    unknown.headline = "No control plane gives a summary, so the state of the mesh is not known.".to_owned();
+    unknown.detail = "The tables show only the processes and what they last reported.".to_owned();
+    unknown
 }
 
 fn tables(status: &Status, mesh: Option<&Mesh>) -> Result<String> {
@@ -182,5 +194,13 @@ mod tests {
         assert_eq!(document["summary"]["headline"], "All is well.");
         let error = describe(response, None, OutputArgs { output: OutputFormat::Table }).err().unwrap();
         assert!(error.to_string().contains("use -o json"), "{error}");
+    }
+
+    #[test]
+    fn the_table_says_that_the_state_is_not_known_if_no_control_plane_answers() {
+        let response = serde_json::to_value(crate::local::live_view::tests::status()).unwrap();
+        let described = describe(response, None, OutputArgs { output: OutputFormat::Table });
+        let Ok(Description::Tables { situation, .. }) = described else { panic!("there are no tables") };
+        assert!(situation.headline.ends_with("the state of the mesh is not known."), "{}", situation.headline);
     }
 }
