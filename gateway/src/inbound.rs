@@ -20,6 +20,7 @@ use isthmus_wire::tunnel::{Accept, Header, Purpose, Reason, Refuse};
 use tokio::net::TcpStream;
 
 use self::tcp_endpoint::ConnectedEndpoint;
+pub(crate) use self::tcp_endpoint::DIAL_TIMEOUT;
 use crate::{
     balance::Requirements,
     context::Context,

@@ -7,6 +7,9 @@
 //!
 //! A client that has no other cluster to go to gains nothing from a quick refusal. Its stream waits until the client's
 //! own deadline, unless the path is lost.
+//!
+//! For a further leg, `Reason::Timeout` is left to the remote gateway, and says that the server's proxy does not answer.
+//! The client may then give its stream up, which a slow link must never cause.
 
 use std::{
     sync::Arc,
@@ -22,6 +25,7 @@ use isthmus_wire::{
 
 use crate::{
     context::Context,
+    inbound::DIAL_TIMEOUT,
     path::{State, TunnelHealth},
     refusal::refuse,
     stream::Stream,
@@ -161,7 +165,10 @@ impl Opening<'_> {
         let header = &self.destination.header;
         let usual = MIN_ANSWER_TIMEOUT.max(tunnel.rtt() * ANSWER_TIMEOUT_RTTS);
         let clients = Duration::from_millis(header.deadline_ms.into());
-        let limit = if header.last_resort { clients.min(MAX_ANSWER_TIMEOUT).max(usual) } else { usual };
+        let is_further_leg = header.resume.is_some();
+        // The remote gateway reports a silent proxy only after it has dialled in vain.
+        let min_limit = if is_further_leg { usual + DIAL_TIMEOUT } else { usual };
+        let limit = if header.last_resort { clients.min(MAX_ANSWER_TIMEOUT).max(min_limit) } else { min_limit };
         let left = limit.saturating_sub(self.began.elapsed());
         // The remote gateway must not try endpoints for longer than anybody waits. To it, 0 means no limit.
         let deadline = if clients.is_zero() { left } else { clients.min(left) };
@@ -175,10 +182,8 @@ impl Opening<'_> {
             }
             let Destination { cluster, .. } = self.destination;
             let waited = waited.as_millis();
-            refuse(
-                Reason::Timeout,
-                &format!("{cluster} did not answer within {waited} ms on tunnel {}", tunnel.info.id),
-            )
+            let reason = if is_further_leg { Reason::NoTunnel } else { Reason::Timeout };
+            refuse(reason, &format!("{cluster} did not answer within {waited} ms on tunnel {}", tunnel.info.id))
         };
         let may_leave_early = pick.has_alternative && self.tried.len() < MAX_TUNNELS_TRIED;
         let silence = async {

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The longest time to connect to an address before the next one is tried.
-const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
+pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// The most replicas of the cluster proxy that are tried for one stream.
 const MAX_REPLICAS_TRIED: usize = 3;
 

@@ -11,11 +11,15 @@ use isthmus_wire::{
     frame::{self, Kind},
     tunnel::{Header, Resume},
 };
-use tokio::{io::AsyncReadExt, net::TcpListener};
+use tokio::{
+    io::AsyncReadExt,
+    net::{TcpListener, TcpSocket, TcpStream},
+    time::Instant,
+};
 
 use crate::{
     links::link::Link,
-    support::{call, echo, header, reviews, service},
+    support::{LIMIT, call, call_once, echo, header, reviews, service},
 };
 
 pub fn further_leg(endpoint: &str) -> Header {
@@ -44,6 +48,27 @@ async fn a_further_leg_reaches_a_draining_endpoint_and_passes_all_checks() {
     let exclusion = TransitExclusion { service: service(), clusters: [link.west.name.clone()].into() };
     link.east_gateway.apply([Resource::TransitExclusion(exclusion)]);
     assert_eq!(open(&leg).await.outcome(), "forbidden");
+}
+
+#[tokio::test]
+async fn the_client_of_a_further_leg_hears_that_the_servers_proxy_does_not_answer() {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let address = listener.local_addr().unwrap();
+    // This connection fills the backlog, so the kernel ignores all others.
+    let _waiting = TcpStream::connect(address).await.unwrap();
+    let link = Link::new(&[Transport::Quic], |_| ()).await;
+    link.west_gateway.apply(reviews(Consumers::All, &[("silent", address)]));
+    let until = Instant::now() + LIMIT;
+    loop {
+        let call = call_once(&link.east, link.east_gateway.local, &further_leg("silent"), b"").await;
+        if call.outcome() == "timeout" {
+            return assert!(call.detail().starts_with("endpoint silent of"), "{:?}", call.answer);
+        }
+        // If this machine stalls, the local gateway gives up first.
+        assert!(Instant::now() < until, "{:?}", call.answer);
+    }
 }
 
 #[tokio::test]

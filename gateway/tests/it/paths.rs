@@ -1,6 +1,6 @@
 //! How fast a broken path is detected, and which peers a gateway accepts.
 
-use crate::support;
+use crate::{legs::further_leg, support};
 use std::{sync::Arc, time::Duration};
 
 use crate::support::{
@@ -8,7 +8,7 @@ use crate::support::{
     subscribe,
 };
 use isthmus_mesh::{model::Resource, statement::Consumers};
-use isthmus_wire::tunnel::{PathUpdate, path_update::State};
+use isthmus_wire::tunnel::{Header, PathUpdate, path_update::State};
 use tokio::sync::mpsc;
 
 /// Waits until the path to west has this state.
@@ -51,6 +51,15 @@ async fn a_broken_path_is_suspect_and_then_lost_until_it_works_again() {
 
 #[tokio::test]
 async fn a_stream_without_an_answer_is_refused_with_a_timeout() {
+    assert_eq!(outcome_on_a_silent_link(&header("west")).await, "timeout");
+}
+
+#[tokio::test]
+async fn a_silent_link_is_not_reported_as_a_silent_server_to_a_stream_that_moves() {
+    assert_eq!(outcome_on_a_silent_link(&further_leg("one")).await, "no_tunnel");
+}
+
+async fn outcome_on_a_silent_link(header: &Header) -> &'static str {
     let east = Cluster::new("east");
     let west = Cluster::new("west");
     let mut east_gateway = east.gateway("gateway", NO_MEMBER, &[&west]);
@@ -60,7 +69,9 @@ async fn a_stream_without_an_answer_is_refused_with_a_timeout() {
     east_gateway.apply([west.remote_cluster_at(&[cable.address])]);
     east_gateway.wait_for_tunnels(2).await;
     cable.pull(true);
-    assert_eq!(call_once(&east, east_gateway.local, &header("west"), b"").await.outcome(), "timeout");
+    let call = call_once(&east, east_gateway.local, header, b"").await;
+    assert!(call.detail().starts_with("west did not answer within"), "{:?}", call.answer);
+    call.outcome()
 }
 
 #[tokio::test]

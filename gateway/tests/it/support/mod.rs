@@ -309,7 +309,7 @@ pub async fn call(cluster: &Cluster, gateway: SocketAddr, header: &Header, first
     let until = tokio::time::Instant::now() + LIMIT;
     loop {
         let call = call_once(cluster, gateway, header, first).await;
-        if call.outcome() != "timeout" || tokio::time::Instant::now() > until {
+        if !call.is_unanswered() || tokio::time::Instant::now() > until {
             return call;
         }
     }
@@ -347,6 +347,19 @@ impl Call {
         match &self.answer {
             open_response::Outcome::Refuse(refused) => isthmus_gateway::refusal::reason_name(refused.reason()),
             open_response::Outcome::Accept(_) => "accepted",
+        }
+    }
+
+    /// Returns true if one of the gateways has waited in vain.
+    fn is_unanswered(&self) -> bool {
+        self.outcome() == "timeout" || self.detail().contains("did not answer within")
+    }
+
+    /// Returns the text of the refusal, or nothing.
+    pub fn detail(&self) -> &str {
+        match &self.answer {
+            open_response::Outcome::Refuse(refused) => &refused.detail,
+            open_response::Outcome::Accept(_) => "",
         }
     }
 
