@@ -31,7 +31,7 @@ pub(super) enum LegError {
     /// The same, because the export is withdrawn.
     #[error("{0}")]
     NotExported(String),
-    /// A gateway has waited in vain, usually for the server's proxy.
+    /// The remote gateway has waited in vain for the server's proxy.
     #[error("{0}")]
     Unanswered(String),
     #[error(transparent)]
