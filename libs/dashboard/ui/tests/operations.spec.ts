@@ -1,7 +1,7 @@
 // Actions change the real mesh, and what users write stays text.
 import { expect } from "@playwright/test";
 import { rmSync, writeFileSync } from "node:fs";
-import { button, column, expectAccessible, test } from "./support/fixtures";
+import { button, column, expectAccessible, openDialog, test } from "./support/fixtures";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -27,7 +27,7 @@ test("a drain shows its effect first, appears in other clusters, and is cancelle
   await expect(page.locator("img")).toHaveCount(0);
 
   await page.goto("/#/failover");
-  await button(page, "Cancel the drain…").click();
+  await openDialog(page, "Cancel the drain…");
   await button(page, "Cancel the drain").click();
   await expect.poll(() => mesh.run("failover", "operations")).not.toContain(MARKUP);
   await expect(page.locator(".events")).toContainText(MARKUP);
@@ -36,7 +36,7 @@ test("a drain shows its effect first, appears in other clusters, and is cancelle
 test("an admin cluster cancels the drain that another cluster has started", async ({ page, mesh }) => {
   await mesh.run("cluster", "drain", "us-west", "--at", "us-west", "--reason", "started elsewhere");
   await page.goto("/#/failover");
-  await button(page, "Cancel the drain…").click();
+  await openDialog(page, "Cancel the drain…");
   await button(page, "Cancel the drain").click();
   await expect(button(page, "Cancel the drain…")).toBeHidden();
   await expect.poll(() => mesh.run("failover", "operations")).not.toContain("started elsewhere");
@@ -49,10 +49,10 @@ for (const [noun, opener, address] of [
 ] as const) {
   test(`the ${noun} starts and is cancelled`, async ({ page, mesh }) => {
     await page.goto(`/#/${address}`);
-    await button(page, opener).click();
+    await openDialog(page, opener);
     await page.getByLabel("Reason").fill(`testing the ${noun}`);
     await button(page, `Start the ${noun}`).click();
-    await button(page, `Cancel the ${noun}…`).click();
+    await openDialog(page, `Cancel the ${noun}…`);
     await button(page, `Cancel the ${noun}`).click();
     await expect(button(page, `Cancel the ${noun}…`)).toBeHidden();
     await expect.poll(() => mesh.run("failover", "history")).toContain(`testing the ${noun}`);
@@ -68,7 +68,7 @@ test("an overload needs the cluster's name, and a refusal stays in the dialog", 
     }),
   );
   await page.goto("/#/clusters/us-west");
-  await button(page, "Drain…").click();
+  await openDialog(page, "Drain…");
   await page.getByLabel("Reason").fill("too long");
   await page.getByLabel("End after").fill("400d");
   await expect(page.getByRole("dialog")).toContainText("us-east would reach 90");

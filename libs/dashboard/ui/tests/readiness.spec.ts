@@ -2,7 +2,7 @@
 import { expect } from "@playwright/test";
 import type { Grade, ReadinessFinding, ReadinessScenario, ServiceReadiness } from "../src/api/types";
 import { PHONE } from "./support/browser";
-import { button, editAnswer, expectAccessible, test } from "./support/fixtures";
+import { button, editAnswer, expectAccessible, openDialog, test } from "./support/fixtures";
 import { verdict } from "./support/verdicts";
 
 test("a problem leads to its cell, stops a drill until it is forced, and ends with its repair", async ({
@@ -19,7 +19,7 @@ test("a problem leads to its cell, stops a drill until it is forced, and ends wi
   await expect(page.getByRole("grid").locator("[aria-current]")).toHaveText("Fails");
 
   await reason.getByRole("link", { name: "where the requests would go" }).click();
-  await button(page, "Drill…").click();
+  await openDialog(page, "Drill…");
   await expect(page.getByRole("dialog")).toContainText("bookinfo/closed");
   await page.getByLabel("Reason").fill("forced");
   await page.getByLabel("End after").fill("1s");

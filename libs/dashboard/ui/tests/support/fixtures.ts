@@ -47,6 +47,16 @@ export const heading = (page: Page) => page.getByRole("heading", { level: 1 });
 export const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
 export const column = (page: Page, name: string) => page.getByRole("columnheader", { name: new RegExp(`^${name}`) });
 
+/**
+ * Opens a dialog with the keyboard. After an operation, the mesh raises and ends banners for some seconds. Each of them
+ * moves the page, and a click is lost if that happens between the press and the release of the mouse button.
+ */
+export async function openDialog(page: Page, opener: string): Promise<void> {
+  await expect(page.getByRole("dialog")).toBeHidden();
+  await expect(button(page, opener)).toBeEnabled();
+  await button(page, opener).press("Enter");
+}
+
 /** Runs axe with the rules of WCAG 2.2 AA and its best practices, and checks that the page fits the window's width. */
 export async function expectAccessible(page: Page): Promise<void> {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
