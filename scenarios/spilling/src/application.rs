@@ -68,21 +68,31 @@ pub(crate) fn run(seeds: Range<u64>, options: &Options, is_json: bool) -> ExitCo
         Options { explain: true, .. } => seeds.map(|seed| explain(seed, options.only)).collect(),
         _ => outcome::outcomes(seeds, options.only),
     };
-    match outcomes {
-        Ok(_) if options.explain => {}
-        Ok(outcomes) if is_json => println!("{:#}", serde_json::json!(outcomes)),
-        Ok(outcomes) => {
-            println!("{}", report::report(&outcomes));
-            if !report::FIGURES.iter().all(|figure| figure.is_met(&outcomes)) {
-                return ExitCode::FAILURE;
-            }
+    let status = outcomes.and_then(|outcomes| {
+        if is_json && !options.explain {
+            println!("{:#}", serde_json::json!(outcomes));
         }
-        Err(error) => {
-            eprintln!("error: {error}");
-            return ExitCode::from(2);
-        }
+        if is_json || options.explain { Ok(ExitCode::SUCCESS) } else { print_figures(&outcomes, options.judge) }
+    });
+    status.unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::from(2)
+    })
+}
+
+/// Prints the report, and the figures that miss their limits. Recordings are compared with their simulation.
+fn print_figures(outcomes: &[Outcome], are_recorded: bool) -> Result<ExitCode, Failure> {
+    println!("{}", report::report(outcomes));
+    let simulate = |recorded: &Outcome| Outcome::of(recorded.application.seed, None, &mut |_, _| {});
+    let simulated: Option<Vec<_>> = are_recorded.then(|| outcomes.iter().map(simulate).collect()).transpose()?;
+    if let Some(simulated) = &simulated {
+        println!("\nThe same applications in the simulation:");
+        report::FIGURES.iter().for_each(|figure| println!("{}", figure.describe(simulated)));
     }
-    ExitCode::SUCCESS
+    let misses: Vec<_> =
+        report::FIGURES.iter().filter_map(|figure| figure.miss(outcomes, simulated.as_deref())).collect();
+    misses.iter().for_each(|miss| eprintln!("error: {miss}"));
+    Ok(if misses.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn judge(explains: bool) -> Result<Vec<Outcome>, Failure> {

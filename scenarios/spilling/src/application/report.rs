@@ -11,6 +11,8 @@ use super::{
 const ROOM_FROM: f64 = 90.0;
 /// An innocent service that is named in more readings than this is named for long.
 const BRIEF_READINGS: usize = 10;
+/// The percentage points by which a recording may be worse than a simulation that misses a limit itself.
+const RECORDING_MARGIN: f64 = 10.0;
 /// The seeds that are listed for a figure.
 const EXAMPLES: usize = 12;
 
@@ -96,8 +98,26 @@ impl Figure {
     }
 
     pub(super) fn is_met(&self, outcomes: &[Outcome]) -> bool {
+        self.limit.is_none_or(|limit| self.keeps(limit, outcomes))
+    }
+
+    fn keeps(&self, limit: f64, outcomes: &[Outcome]) -> bool {
         let share = self.share(outcomes);
-        share.among == 0 || self.limit.is_none_or(|limit| (share.percent() >= limit) == self.is_wanted)
+        share.among == 0 || (share.percent() >= limit) == self.is_wanted
+    }
+
+    /// Returns a sentence if the figure misses its limit. For recordings, `simulated` has the same applications.
+    pub(super) fn miss(&self, outcomes: &[Outcome], simulated: Option<&[Outcome]>) -> Option<String> {
+        let (bound, margin) =
+            if self.is_wanted { ("at least", -RECORDING_MARGIN) } else { ("below", RECORDING_MARGIN) };
+        let limit = match simulated {
+            // The limits are set for all applications. Only light ones run on real proxies, and few requests meet their faults.
+            Some(simulated) if !self.is_met(simulated) => self.share(simulated).percent() + margin,
+            _ => self.limit?,
+        };
+        let percent = self.share(outcomes).percent();
+        (!self.keeps(limit, outcomes))
+            .then(|| format!("the figure \"{}\" is {percent:.1} %, and must be {bound} {limit:.1} %", self.column))
     }
 
     /// Returns a line with the seeds to look at.

@@ -3,7 +3,7 @@
 use super::{
     generate,
     model::{Application, Protocol},
-    outcome::outcomes,
+    outcome::{Outcome, outcomes},
     report::{HARM, INNOCENT, NAMED, NEAR_ORACLE},
     trial::{Trial, Truth},
     verdict::{Reading, Verdict},
@@ -65,6 +65,25 @@ fn one_reading_blames_an_innocent_service_and_the_old_fault_misleads_only_after_
     assert_eq!(innocent(reading(1.0, "shop/other")), Some("shop/other".into()));
     assert_eq!(innocent(reading(60.0, &old)), None);
     assert_eq!(innocent(reading(61.0, &old)), Some(old.clone()));
+}
+
+#[test]
+fn a_recording_may_miss_a_limit_only_where_its_simulation_does_and_only_by_a_little_more() {
+    let named_in_20 = |count: usize| -> Vec<Outcome> {
+        let outcome = |number| {
+            let application = application_with(|application| application.fault.is_some());
+            let faulty = application.name(application.fault.unwrap().service);
+            let at = if number < count { 1.0 } else { 61.0 };
+            let verdict = Verdict::new(&application, &one_request_every(1.0), &[reading(at, &faulty)]);
+            Outcome { application, verdict: Some(verdict), scores: None }
+        };
+        (0..20).map(outcome).collect()
+    };
+    let miss = |recorded, simulated| NAMED.miss(&named_in_20(recorded), Some(&named_in_20(simulated)));
+    assert_eq!(miss(17, 20), None);
+    assert_eq!(miss(16, 17).unwrap(), "the figure \"named\" is 80.0 %, and must be at least 85.0 %");
+    assert_eq!(miss(13, 15), None);
+    assert_eq!(miss(12, 15).unwrap(), "the figure \"named\" is 60.0 %, and must be at least 65.0 %");
 }
 
 /// So few applications show only a gross regression. The suite `applications` has the real limits.
