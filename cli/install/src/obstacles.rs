@@ -27,6 +27,9 @@ use crate::ownership::is_created_by_mesh;
 /// How the API server says that a field cannot change. The words depend on the kind and on its version.
 const IMMUTABLE: [&str; 3] = ["updates to statefulset spec", "field is immutable", "may not change once set"];
 
+/// The kind of the object that has the webhooks for injection.
+const WEBHOOKS_KIND: &str = "MutatingWebhookConfiguration";
+
 /// The obstacles of an upgrade, by object.
 pub type Obstacles = BTreeMap<Reference, Obstacle>;
 
@@ -66,8 +69,13 @@ async fn obstacle_of(client: &DynamicClient, object: &Manifest) -> Result<Option
     if has_fixed_node_port(document) && before_move(client, reference, document).await?.is_some() {
         return Ok(Some(Obstacle::NodePorts));
     }
+    // A running control gives up its ownership of webhooks at any time. After the dry run, the object might therefore no longer
+    // show why that was refused.
+    let existing = match reference.kind.kind.as_str() {
+        WEBHOOKS_KIND => client.find(reference).await?.unwrap_or_default(),
+        _ => Value::Null,
+    };
     let Err(error) = client.apply(reference, document, true).await else { return Ok(None) };
-    let existing = client.find(reference).await?.unwrap_or_default();
     let obstacle = classify(&reference.kind.kind, &existing, error)?;
     // The old object is deleted only if the new one is valid. The API server validates it before it finds that its name
     // and its node ports are taken.
@@ -112,9 +120,7 @@ fn classify(kind: &str, existing: &Value, error: ObjectError) -> Result<Option<O
         }
         (Some(422), "Service") if is_immutable => Ok(Some(Obstacle::LoadBalancerClass)),
         (Some(422), "StatefulSet") if is_immutable => Ok(Some(Obstacle::VolumeClaim)),
-        (Some(422), "MutatingWebhookConfiguration") if managers_without_control(existing).is_some() => {
-            Ok(Some(Obstacle::SharedWebhook))
-        }
+        (Some(422), WEBHOOKS_KIND) if managers_without_control(existing).is_some() => Ok(Some(Obstacle::SharedWebhook)),
         (Some(400 | 422), _) => Err(error),
         // This is the answer to a field that the kind does not have.
         (Some(500), _) if error.message.contains("typed patch object") => Err(error),
@@ -174,6 +180,11 @@ impl Obstacle {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
+    use http::{Method, Request, Response};
+    use kube::{Client, client::Body};
+
     use super::*;
 
     fn judge(kind: &str, existing: &Value, code: u16, message: &str) -> Result<Option<Obstacle>, String> {
@@ -202,6 +213,30 @@ mod tests {
             json!({ "metadata": { "managedFields": [{ "manager": "isthmus-control", "operation": "Apply" }] } });
         assert_eq!(judge("MutatingWebhookConfiguration", &shared, 422, message), Ok(Some(Obstacle::SharedWebhook)));
         assert!(judge("MutatingWebhookConfiguration", &json!({}), 422, message).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_dropped_webhook_is_an_obstacle_also_if_control_gives_it_up_right_after_the_dry_run() {
+        let mut managers = json!([{ "manager": "isthmus-control", "operation": "Apply" }]);
+        let serve = move |request: Request<Body>| {
+            let (code, answer) = if request.method() == Method::PATCH {
+                managers = json!([]);
+                let message = "webhooks[3].sideEffects: Required value";
+                (422, json!({ "status": "Failure", "code": 422, "reason": "Invalid", "message": message }))
+            } else {
+                (200, json!({ "metadata": { "name": "isthmus-injection", "managedFields": managers } }))
+            };
+            let response = Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
+            std::future::ready(Ok::<_, Infallible>(response.unwrap()))
+        };
+        let client = DynamicClient::new(Client::new(tower::service_fn(serve), "default"), "test");
+        let document = json!({
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": WEBHOOKS_KIND,
+            "metadata": { "name": "isthmus-injection" },
+        });
+        let webhooks = Manifest { reference: Reference::from_document(&document).unwrap(), document };
+        assert_eq!(obstacle_of(&client, &webhooks).await.unwrap(), Some(Obstacle::SharedWebhook));
     }
 
     #[test]
