@@ -175,6 +175,7 @@ STORIES: list[Callable[[Mesh], None]] = [
     changed_values.private_control_plane,
     ca_rotation.ca_rotation,
     permissions.narrowed,
+    install.make_room,
     *AMBIENT,
 ]
 # Each of these installs Istio and Isthmus as it needs them, on clusters of the test bed that have no other mesh.

@@ -153,15 +153,25 @@ def trace(mesh: Mesh) -> None:
     mesh.second.scale(SHOP, 2, "deployment", "-l", "app=details")
 
 
+def delete_bookinfo(mesh: Mesh) -> None:
+    for cluster in mesh.clusters:
+        cluster.kubectl("delete", "namespace", SHOP, "--wait=false", "--ignore-not-found")
+    for cluster in mesh.clusters:
+        cluster.kubectl("wait", "--for=delete", f"namespace/{SHOP}", "--timeout=300s")
+
+
+def make_room(mesh: Mesh) -> None:
+    """Bookinfo is deleted, because a node with two cores cannot grant the CPU requests of the ambient stories beside it"""
+    mesh.need_ambient()
+    delete_bookinfo(mesh)
+
+
 def uninstall(mesh: Mesh) -> None:
     """uninstalled with Helm or with our command: only data is left, and CoreDNS has its own Corefile again"""
     if mesh.options.clusterset:
         clusterset_setup.turn_on(mesh)
     with_zone = [cluster for cluster in mesh.clusters if clusterset_setup.saved_corefile(cluster)]
-    for cluster in mesh.clusters:
-        cluster.kubectl("delete", "namespace", SHOP, "--wait=false", "--ignore-not-found")
-    for cluster in mesh.clusters:
-        cluster.kubectl("wait", "--for=delete", f"namespace/{SHOP}", "--timeout=300s")
+    delete_bookinfo(mesh)
     mesh.isthmus(mesh.last, "uninstall", "--yes")
     left = mesh.last.kubectl("get", "namespaces,crds,configmaps,clusterroles", "-A", "-o", "name")
     if "isthmus" in left:
