@@ -3,6 +3,8 @@
 //!
 //! The cluster needs no nodes. It is refused if it has a namespace of anybody else. It gets the mesh's CRDs and exported Services with
 //! one pod each, which stay for the next run; so run small numbers first. `kubectl` must be installed.
+//!
+//! Stop the controller manager first. The API server refuses its Endpoints for pods without a node, and it retries them forever.
 
 mod support;
 
@@ -37,6 +39,10 @@ const IDLE_TIME: Duration = Duration::from_secs(10);
 const IDLE_CORES: f64 = 0.01;
 /// The most times that this is checked.
 const MAX_IDLE_CHECKS: u32 = 100;
+/// Time between two counts of the ServiceImports. Each count is a long list for the API server.
+const IMPORT_CHECK_INTERVAL: Duration = Duration::from_secs(20);
+/// The most counts.
+const MAX_IMPORT_CHECKS: u32 = 90;
 /// The label of the objects that this program creates.
 const OWN_LABEL: &str = "isthmus-benchmark";
 
@@ -70,6 +76,7 @@ fn main() -> Result<()> {
         }
     })?;
     let admin = Target { address: mesh.address_of("control", ports::ADMIN), host: "localhost".into() };
+    arguments.wait_for_imports(&mut control)?;
     let count = arguments.services;
     let cpu = cpu_of_change(&mut control, &admin, |number| {
         // The last edit restores port 80. Otherwise the next run would add it a second time.
@@ -109,6 +116,21 @@ impl Arguments {
             Some(name) => bail!("the cluster is in use, because it has {name}; give this program an empty one"),
             None => Ok(()),
         }
+    }
+
+    /// Control's CPU time does not show that it has written everything, because it also rests while it waits for a slow API server.
+    fn wait_for_imports(&self, control: &mut Process) -> Result<()> {
+        for _ in 0..MAX_IMPORT_CHECKS {
+            control.check()?;
+            let names = self.kubectl("-n bench get serviceimports --output name", &[])?;
+            let count = u32::try_from(names.lines().count())?;
+            if count >= self.services {
+                return Ok(());
+            }
+            eprintln!("Control has written {count} of {} ServiceImports.", self.services);
+            sleep(IMPORT_CHECK_INTERVAL);
+        }
+        bail!("control has not written all ServiceImports within {:?}", IMPORT_CHECK_INTERVAL * MAX_IMPORT_CHECKS)
     }
 
     fn create_objects(&self) -> Result<()> {
