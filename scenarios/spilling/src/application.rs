@@ -69,10 +69,15 @@ pub(crate) fn run(seeds: Range<u64>, options: &Options, is_json: bool) -> ExitCo
         _ => outcome::outcomes(seeds, options.only),
     };
     let status = outcomes.and_then(|outcomes| {
-        if is_json && !options.explain {
+        if options.explain {
+            // The stories were printed as they happened.
+            Ok(ExitCode::SUCCESS)
+        } else if is_json {
             println!("{:#}", serde_json::json!(outcomes));
+            Ok(ExitCode::SUCCESS)
+        } else {
+            print_figures(&outcomes, options.judge)
         }
-        if is_json || options.explain { Ok(ExitCode::SUCCESS) } else { print_figures(&outcomes, options.judge) }
     });
     status.unwrap_or_else(|error| {
         eprintln!("error: {error}");
