@@ -70,6 +70,14 @@ def pack(trials: Sequence[Trial], parallel: int) -> list[list[Trial]]:
     return batches
 
 
+def halve(batch: Sequence[Trial]) -> list[list[Trial]]:
+    """Returns two batches that cost about the same, or one if there is only one trial."""
+    halves: list[list[Trial]] = [[], []]
+    for trial in sorted(batch, key=cost, reverse=True):
+        min(halves, key=lambda half: sum(map(cost, half))).append(trial)
+    return [half for half in halves if half]
+
+
 def count_with_proxy(trials: Sequence[Trial]) -> int:
     return sum(trial.way != ORACLE for trial in trials)
 
@@ -78,23 +86,24 @@ def count_with_proxy(trials: Sequence[Trial]) -> int:
 class Runner:
     binaries: dict[str, Path]
     first_number: int
-    # A result that is published is worth a second try if something else has disturbed a batch.
-    repeats_disturbed_batches: bool
 
     async def run(self, batches: Sequence[Sequence[Trial]], results: Results) -> None:
-        for number, batch in enumerate(batches):
-            counts = Counter(trial.way + (" with delay" if trial.has_delay else "") for trial in batch)
-            progress(f"batch {number + 1} of {len(batches)}: " + ", ".join(f"{count} {way}" for way, count in counts.items()))
-            seconds = results.settings.calm_seconds + results.settings.seconds
-            load = await self.run_batch(batch, seconds)
-            if load.is_too_busy and self.repeats_disturbed_batches:
-                progress("  repeating the batch once")
-                batch = [Trial(trial.situation, trial.way, trial.has_delay, trial.settings) for trial in batch]
-                load = await self.run_batch(batch, seconds)
-            results.batches.append(load)
-            results.cells += [trial.cell(number) for trial in batch]
+        seconds = results.settings.calm_seconds + results.settings.seconds
+        for number, batch in enumerate(batches, start=1):
+            title = f"batch {number} of {len(batches)}"
+            load = await self.run_batch(title, batch, seconds)
+            if not load.is_too_busy:
+                record(batch, load, results)
+                continue
+            # The load decides this, and never the goodput. Halves also fit a machine that is too slow for the whole batch.
+            for part, half in enumerate(halve(batch), start=1):
+                for trial in half:
+                    trial.reset()
+                record(half, await self.run_batch(f"{title} again, part {part}", half, seconds), results)
 
-    async def run_batch(self, batch: Sequence[Trial], seconds: float) -> MachineLoad:
+    async def run_batch(self, title: str, batch: Sequence[Trial], seconds: float) -> MachineLoad:
+        counts = Counter(trial.way + (" with delay" if trial.has_delay else "") for trial in batch)
+        progress(f"{title}: " + ", ".join(f"{count} {way}" for way, count in counts.items()))
         async with contextlib.AsyncExitStack() as cleanup:
             ways = {}
             for one in dict.fromkeys(map(carrier, batch)):
@@ -120,6 +129,11 @@ class Runner:
         if carrier.is_mesh:
             return Mesh(self.binaries[carrier.program], self.first_number, carrier.emulates_wan)
         return Envoy(self.binaries[carrier.program])
+
+
+def record(batch: Sequence[Trial], load: MachineLoad, results: Results) -> None:
+    results.cells += [trial.cell(len(results.batches)) for trial in batch]
+    results.batches.append(load)
 
 
 def progress(text: str) -> None:

@@ -1,16 +1,31 @@
 """Watches whether the machine keeps up. If it does not, requests wait for a processor, and the figures measure that."""
 
 import asyncio
+import itertools
 import os
 import resource
 import signal
 import time
+from dataclasses import dataclass
 
-from benches.outages.results import MachineLoad
+from benches.outages.results import STEP_SECONDS, MachineLoad
 from scenarios.harness import Failed
 from scenarios.harness.machine import idle_seconds, raise_file_limit
 
 TICK_SECONDS = 0.02
+
+
+@dataclass(frozen=True)
+class CpuReading:
+    at: float
+    idle_seconds: float
+
+    @staticmethod
+    def now() -> CpuReading:
+        return CpuReading(time.monotonic(), idle_seconds())
+
+    def busy_percent_since(self, earlier: CpuReading) -> int:
+        return round(100 * (1 - (self.idle_seconds - earlier.idle_seconds) / (self.at - earlier.at)))
 
 
 def check_file_descriptors() -> None:
@@ -24,19 +39,22 @@ def check_file_descriptors() -> None:
 
 async def watch(seconds: float) -> MachineLoad:
     """Measures how late the event loop wakes a sleeper. That does not show starved proxies, so it measures idle time too."""
-    began = time.monotonic()
-    idle_before = idle_seconds()
+    began = CpuReading.now()
+    steps = [began]
     lags = []
-    while (now := time.monotonic()) < began + seconds:
+    while (now := time.monotonic()) < began.at + seconds:
         check_file_descriptors()
         await asyncio.sleep(TICK_SECONDS)
         lags.append(time.monotonic() - now - TICK_SECONDS)
+        if time.monotonic() >= steps[-1].at + STEP_SECONDS:
+            steps.append(CpuReading.now())
     lags.sort()
-    idle_share = (idle_seconds() - idle_before) / (time.monotonic() - began)
+    cpu_percent = CpuReading.now().busy_percent_since(began)
     return MachineLoad(
         lag_p95_ms=round(1000 * lags[len(lags) * 95 // 100]),
         lag_max_ms=round(1000 * lags[-1]),
-        cpu_percent=round(100 * (1 - idle_share)),
+        cpu_percent=cpu_percent,
+        peak_cpu_percent=max((end.busy_percent_since(start) for start, end in itertools.pairwise(steps)), default=cpu_percent),
     )
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from benches.outages import chart, envoy_config, oracle, tables
 from benches.outages.guards import CHAIN, GUARDS
 from benches.outages.outages import OUTAGES
-from benches.outages.results import MAX_CPU_PERCENT, MAX_LAG_MS, MAX_LAG_P95_MS, Results
+from benches.outages.results import MAX_CPU_PERCENT, MAX_LAG_MS, MAX_LAG_P95_MS, MAX_PEAK_CPU_PERCENT, STEP_SECONDS, Results
 from benches.outages.summary import scores
 from benches.outages.way import ISTHMUS
 from scenarios.harness import Failed
@@ -67,8 +67,9 @@ A mesh then runs on the [emulated network](../../docs/failover/network-emulation
 waits for its round trip instead, so they pay for no handshake and no gateway.
 
 Pods work by sleeping, so many trials run at once, as separate services of one mesh or one Envoy. A batch counts as disturbed \
-if the processors were over {MAX_CPU_PERCENT} % busy, or if the event loop of pods and callers was over {MAX_LAG_P95_MS} ms late \
-at p95 or ever {MAX_LAG_MS} ms late.
+if the processors were over {MAX_CPU_PERCENT} % busy on average or over {MAX_PEAK_CPU_PERCENT} % for {STEP_SECONDS} s, or if the \
+event loop of pods and callers was over {MAX_LAG_P95_MS} ms late at p95 or ever {MAX_LAG_MS} ms late. It then runs once more, in \
+two halves.
 
 The situations are small simulations of outages, and one run gives no confidence interval. They do not cover large \
 bodies, many callers, or applications that slow down as their concurrency rises."""

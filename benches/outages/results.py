@@ -11,6 +11,9 @@ FORMAT = 1
 MAX_LAG_P95_MS = 50
 MAX_LAG_MS = 500
 MAX_CPU_PERCENT = 85
+# The calm time before the fault lowers the mean. Saturated sidecars stop spilling within seconds, so the busiest step counts too.
+MAX_PEAK_CPU_PERCENT = 95
+STEP_SECONDS = 5
 
 
 @dataclass(frozen=True)
@@ -27,13 +30,17 @@ class MachineLoad:
     lag_p95_ms: int
     lag_max_ms: int
     cpu_percent: int
+    # The same in the busiest step. Earlier runs have not recorded it.
+    peak_cpu_percent: int | None = None
 
     @property
     def is_too_busy(self) -> bool:
-        return self.lag_p95_ms > MAX_LAG_P95_MS or self.lag_max_ms > MAX_LAG_MS or self.cpu_percent > MAX_CPU_PERCENT
+        is_late = self.lag_p95_ms > MAX_LAG_P95_MS or self.lag_max_ms > MAX_LAG_MS
+        return is_late or self.cpu_percent > MAX_CPU_PERCENT or (self.peak_cpu_percent or 0) > MAX_PEAK_CPU_PERCENT
 
     def describe(self) -> str:
-        return f"CPU {self.cpu_percent} %, event loop {self.lag_p95_ms} ms late at p95 and {self.lag_max_ms} ms at most"
+        peak = "" if self.peak_cpu_percent is None else f" and {self.peak_cpu_percent} % in the busiest {STEP_SECONDS} s"
+        return f"CPU {self.cpu_percent} %{peak}, event loop {self.lag_p95_ms} ms late at p95 and {self.lag_max_ms} ms at most"
 
 
 @dataclass(frozen=True)
@@ -58,7 +65,7 @@ class Cell:
     statuses: dict[str, int]
     calm_goodput: float
     calm_abroad: float
-    # One figure for every 5 s of the measurement.
+    # One figure for every step of the measurement.
     goodput_by_step: list[int]
     abroad_by_step: list[int]
 

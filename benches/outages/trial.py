@@ -9,12 +9,10 @@ from collections import Counter
 from collections.abc import Sequence
 
 from benches.outages.pods import OK, Behaviour, Pod, Reply, Service
-from benches.outages.results import Cell, Settings
+from benches.outages.results import STEP_SECONDS, Cell, Settings
 from benches.outages.situation import Situation
 from benches.outages.traffic import BROKEN, GAVE_UP, Request, arrivals
 from benches.outages.way import Deployment, Way
-
-STEP_SECONDS = 5
 
 
 class Trial:
@@ -23,11 +21,16 @@ class Trial:
         self.way = way
         self.has_delay = has_delay
         self.settings = settings
+        self.reset()
+
+    def reset(self) -> None:
+        """Draws the requests and makes the pods, so that nothing of an earlier run is left."""
+        situation, settings = self.situation, self.settings
         seed = f"{settings.seed} {situation.name}"
         dice = random.Random(seed)
         self.calm = arrivals(situation.calm, 0, settings.calm_seconds, dice)
         self.measured = arrivals(situation.load or situation.calm, settings.calm_seconds, settings.seconds, dice)
-        name = f"{situation.name}-{way}-delay" if has_delay else f"{situation.name}-{way}"
+        name = f"{situation.name}-{self.way}" + ("-delay" if self.has_delay else "")
         self.chain = [
             Service(f"{name}-{link}", situation.protocol, situation.slots, situation.behaviour, seed)
             for link in range(situation.chain_length)
