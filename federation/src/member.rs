@@ -261,6 +261,15 @@ impl Member {
     /// Waits until Raft stops by itself, and returns the reason: the disk failed, or the leader sent data that does not
     /// continue the history of this mesh.
     pub(crate) async fn raft_stopped(&self) -> String {
+        let reason = self.raft_ended().await;
+        // Raft also reports an orderly shutdown as a fatal error, which control would show as a fault after a restart.
+        if self.drain.is_draining() {
+            return std::future::pending().await;
+        }
+        reason
+    }
+
+    async fn raft_ended(&self) -> String {
         let raft = loop {
             let started = self.started.notified();
             match self.raft() {

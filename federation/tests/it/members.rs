@@ -9,6 +9,7 @@ mod fleets;
 mod moves;
 mod pruning;
 mod repair;
+mod shutdown;
 mod takeovers;
 mod writes;
 
