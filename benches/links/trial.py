@@ -23,7 +23,7 @@ class Counters:
     time: float
     received: int
     competitor_received: int
-    idle_seconds: float
+    cpu: machine.CpuReading
 
 
 def mbit(byte_count: int, seconds: float) -> float:
@@ -70,7 +70,7 @@ def sample(download: Download, competitor: Download | None, seconds: int) -> lis
     for second in range(seconds + 1):
         sleep(began + second - time.monotonic())
         samples.append(
-            Counters(time.monotonic(), download.received, competitor.received if competitor else 0, machine.idle_seconds())
+            Counters(time.monotonic(), download.received, competitor.received if competitor else 0, machine.CpuReading.now())
         )
     return samples
 
@@ -100,7 +100,7 @@ def record_throughput(cell: Cell, samples: list[Counters], first: Counters) -> N
     cell.mbit = mbit(last.received - first.received, seconds)
     cell.competitor_mbit = mbit(last.competitor_received - first.competitor_received, seconds)
     cell.mbit_by_second = [mbit(new.received - old.received, new.time - old.time) for old, new in itertools.pairwise(samples)]
-    cell.cpu_percent = round(100 * (1 - (last.idle_seconds - first.idle_seconds) / seconds))
+    cell.cpu_percent = last.cpu.busy_percent_since(first.cpu)
 
 
 def record_latency(cell: Cell, requests: SmallRequests, since: float) -> None:

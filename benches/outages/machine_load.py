@@ -6,26 +6,12 @@ import os
 import resource
 import signal
 import time
-from dataclasses import dataclass
 
 from benches.outages.results import STEP_SECONDS, MachineLoad
 from scenarios.harness import Failed
-from scenarios.harness.machine import idle_seconds, raise_file_limit
+from scenarios.harness.machine import CpuReading, raise_file_limit
 
 TICK_SECONDS = 0.02
-
-
-@dataclass(frozen=True)
-class CpuReading:
-    at: float
-    idle_seconds: float
-
-    @staticmethod
-    def now() -> CpuReading:
-        return CpuReading(time.monotonic(), idle_seconds())
-
-    def busy_percent_since(self, earlier: CpuReading) -> int:
-        return round(100 * (1 - (self.idle_seconds - earlier.idle_seconds) / (self.at - earlier.at)))
 
 
 def check_file_descriptors() -> None:

@@ -2,7 +2,10 @@
 
 import os
 import resource
+import time
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Self
 
 
 def describe() -> str:
@@ -22,6 +25,19 @@ def idle_seconds() -> float:
     rows = [line.split() for line in Path("/proc/stat").read_text().splitlines()]
     ticks = [int(row[4]) + int(row[5]) for row in rows if row[0] in names]
     return sum(ticks) / len(ticks) / os.sysconf("SC_CLK_TCK")
+
+
+@dataclass(frozen=True)
+class CpuReading:
+    at: float
+    idle_seconds: float
+
+    @classmethod
+    def now(cls) -> Self:
+        return cls(time.monotonic(), idle_seconds())
+
+    def busy_percent_since(self, earlier: Self) -> int:
+        return round(100 * (1 - (self.idle_seconds - earlier.idle_seconds) / (self.at - earlier.at)))
 
 
 def cpu_seconds(pid: int) -> float:
