@@ -81,7 +81,7 @@ mod waypoints;
 mod workload_resources;
 
 pub(crate) use self::compiled::whole_gateways;
-pub(crate) use self::inputs::root_namespaces::RootNamespaces;
+pub(crate) use self::inputs::{local_objects::ServiceObjects, root_namespaces::RootNamespaces};
 pub(crate) use self::statements::is_ignored_label;
 pub use self::{
     compilation::Compilation,

@@ -26,7 +26,7 @@ use super::{
     gateway_api::backend_tls,
     inputs::{
         export_defaults::DefaultedFiles,
-        local_objects::{Changes, LocalObjects},
+        local_objects::{Changes, LocalObjects, ServiceObjects},
         mesh_config::mesh_config,
         namespace_limits::NamespaceLimits,
         remote::{RemoteChange, Remotes},
@@ -131,6 +131,10 @@ impl Compilation {
 
     pub(crate) fn files(&self) -> &Arc<Files> {
         self.objects.files()
+    }
+
+    pub(crate) fn service_objects(&self) -> &ServiceObjects {
+        self.objects.service_objects()
     }
 
     pub(crate) fn workloads(&self) -> &WorkloadSet {

@@ -14,12 +14,12 @@ use isthmus_mesh::{
 use serde::Serialize;
 
 use super::{
-    declared::{self, Declared},
+    declared::{self, CallerRoutings, Declared},
     network::NetworkPolicies,
     published::{self, Entrances, GatewayHost, Published},
 };
 use crate::{
-    compile::{AcceptedLosses, Compilation, FailoverByService, Files, Resources, WorkloadSet},
+    compile::{AcceptedLosses, Compilation, FailoverByService, Files, Resources, ServiceObjects, WorkloadSet},
     explain::{KnownService, ProxyView},
     resource::{
         Body,
@@ -56,6 +56,7 @@ pub struct Configuration {
     /// The view of a proxy that has no routes and no Sidecar object of its own.
     pub(super) view: ProxyView,
     pub(super) files: Arc<Files>,
+    services: ServiceObjects,
     pub(super) workloads: WorkloadSet,
     /// The pools of the Sidecar objects, by the `origin` of their scope.
     pub(super) inbound_pools: Option<Arc<BTreeMap<String, InboundPools>>>,
@@ -65,7 +66,7 @@ pub struct Configuration {
     published: OnceLock<Published>,
     ambient_pods: OnceLock<BTreeSet<EndpointId>>,
     authentications: OnceLock<Authentications>,
-    declared: OnceLock<BTreeMap<ServiceName, Declared>>,
+    caller_routings: OnceLock<CallerRoutings>,
 }
 
 impl Configuration {
@@ -83,6 +84,7 @@ impl Configuration {
             accepted: compilation.accepted_losses(),
             view: ProxyView::sharing(Proxy::default(), resources.clone()),
             files: Arc::clone(compilation.files()),
+            services: compilation.service_objects().clone(),
             workloads: compilation.workloads().clone(),
             inbound_pools: compilation.inbound_pools().cloned(),
             network: None,
@@ -90,7 +92,7 @@ impl Configuration {
             published: OnceLock::new(),
             ambient_pods: OnceLock::new(),
             authentications: OnceLock::new(),
-            declared: OnceLock::new(),
+            caller_routings: OnceLock::new(),
         })
     }
 
@@ -112,6 +114,7 @@ impl Configuration {
             tiers_in_force: FailoverByService::default(),
             accepted: AcceptedLosses::default(),
             files: Arc::default(),
+            services: ServiceObjects::default(),
             workloads: WorkloadSet::default(),
             inbound_pools: None,
             network: None,
@@ -119,7 +122,7 @@ impl Configuration {
             published: OnceLock::new(),
             ambient_pods: ambient_pods.into(),
             authentications: index(authentications).into(),
-            declared: OnceLock::new(),
+            caller_routings: OnceLock::new(),
         }
     }
 
@@ -158,8 +161,13 @@ impl Configuration {
         self.view.service(service).filter(|known| known.service.exported.is_some() || self.entrances(service).is_some())
     }
 
-    pub(super) fn declared(&self, service: &ServiceName) -> Option<&Declared> {
-        self.declared.get_or_init(|| declared::index(&self.files, &self.resources)).get(service)
+    pub(super) fn declared(&self, service: &ServiceName) -> Option<Declared> {
+        self.services.get(service).map(|objects| Declared::by(objects))
+    }
+
+    pub(super) fn caller_routings(&self, service: &ServiceName) -> impl Iterator<Item = &Resource> {
+        let all = self.caller_routings.get_or_init(|| declared::caller_routings(&self.resources));
+        all.get(service).into_iter().flatten().map(Arc::as_ref)
     }
 
     /// Returns the first cluster in the tiers of a service, if no other cluster shares its tier.

@@ -80,8 +80,7 @@ impl Configuration {
             Some(Resource::Service(service)) => Some(routing(service)),
             _ => None,
         };
-        let keys = self.declared(name).into_iter().flat_map(|declared| &declared.routings);
-        let routings: Vec<_> = keys.filter_map(|key| self.view.resource(key)).collect();
+        let routings: Vec<_> = self.caller_routings(name).collect();
         let of_ingresses = self.entrances(name).map(|entrances| &entrances.routes);
         of_configuration(&(service, routings, of_ingresses, self.admission_digest(name)))
     }

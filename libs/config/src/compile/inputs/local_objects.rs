@@ -9,6 +9,7 @@ use isthmus_mesh::{
     changed_keys::{changed_keys, changed_positions},
     model::HostDefinition,
     name::ServiceName,
+    persistent_map::PersistentMap,
 };
 
 use super::{
@@ -32,6 +33,9 @@ use crate::{
 /// The security policies of a namespace, by file and position.
 pub(crate) type NamespacePolicies = ByPosition<Located>;
 
+/// The objects of the kind Service by their name, in the order of their files.
+pub(crate) type ServiceObjects = PersistentMap<ServiceName, Arc<[Arc<Object>]>>;
+
 /// The services and the named objects that a new version of the files concerns.
 #[derive(Default)]
 pub(crate) struct Changes {
@@ -53,6 +57,8 @@ type RuleRegions = (Located, BTreeSet<(String, String)>);
 pub(crate) struct LocalObjects {
     files: Arc<Files>,
     by_service: BTreeMap<ServiceName, Vec<Located>>,
+    /// A part of `by_service`, for readers that keep a version.
+    service_objects: ServiceObjects,
     selectors: ServiceSelectors,
     /// Objects that are not for one service.
     named: NamedObjects,
@@ -135,6 +141,7 @@ impl LocalObjects {
             }
         }
         for (name, before) in before {
+            self.index_service_objects(&name);
             let now = self.of_service(&name);
             if now.len() != before.len() || !now.iter().zip(&before).all(|(now, before)| now.has_same_content(before)) {
                 changes.changed.insert(name);
@@ -143,6 +150,16 @@ impl LocalObjects {
             }
         }
         changes
+    }
+
+    fn index_service_objects(&mut self, name: &ServiceName) {
+        let objects = self.of_service(name).iter().map(|located| &located.object);
+        let services: Arc<[_]> = objects.filter(|object| matches!(object.body, Body::Service(_))).cloned().collect();
+        if services.is_empty() {
+            self.service_objects.remove(name);
+        } else {
+            self.service_objects.insert(name.clone(), services);
+        }
     }
 
     fn shared_in(&self, file: &Arc<str>) -> impl Iterator<Item = &Located> {
@@ -297,6 +314,10 @@ impl LocalObjects {
     /// Returns the objects for a service, in the order of their files.
     pub(crate) fn of_service(&self, name: &ServiceName) -> &[Located] {
         self.by_service.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn service_objects(&self) -> &ServiceObjects {
+        &self.service_objects
     }
 
     pub(crate) fn accepted_losses(&self) -> &AcceptedLosses {

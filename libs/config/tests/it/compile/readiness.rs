@@ -3,6 +3,7 @@
 mod admission;
 mod answers;
 mod calls;
+mod digests;
 mod fleet;
 mod limits;
 mod protections;
