@@ -94,6 +94,11 @@ impl Mesh {
         self.insist(|mesh| match mesh.post(acting, "/eject", &json!({ "cluster": name })) {
             Ok(ejected) if ejected["local"] == true => Err(format!("only ejected locally: {ejected}")),
             Err(_) if mesh.others(&[at]).into_iter().all(|other| has_ejected(mesh, other)) => Ok(()),
+            // The cluster is the only voter of two. The next attempt ejects it.
+            Err(refusal) if refusal.contains("move the vote first") => {
+                let successor = json!({ "cluster": mesh.clusters[acting].name });
+                mesh.post(at, "/vote", &successor).and(Err(refusal))
+            }
             result => result.map(drop),
         })?;
         self.record_ejection(at);

@@ -89,6 +89,16 @@ fn a_new_cluster_gets_the_exports_of_an_issuer_that_has_rotated_its_root() {
 }
 
 #[test]
+fn the_only_voter_of_two_clusters_is_ejected_after_its_vote_has_moved() {
+    let mut mesh = Mesh::new(0, None);
+    mesh.found(2).unwrap();
+    mesh.set_operators(vec![1]).unwrap();
+    mesh.take(Step::Eject, 0).unwrap();
+    mesh.settle().unwrap();
+    assert_eq!(mesh.active(), [1]);
+}
+
+#[test]
 fn a_cluster_that_has_rotated_its_root_since_the_backup_joins_the_restored_federation() {
     let mut mesh = Mesh::new(0, None);
     mesh.found(2).unwrap();
