@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use isthmus_config::{
     analysis::{
-        InputFile, Level,
+        InputFile, Level, RunningPod, denials,
         internal::{Cause, messages_and_causes},
     },
     compile::{Compiled, Files, finding::Kind},
@@ -51,6 +51,24 @@ fn is_reported(compiled: &Compiled) -> bool {
     compiled.findings.iter().any(|finding| finding.file == FILE)
 }
 
+fn denies_all(compiled: &Compiled) -> bool {
+    compiled.findings.iter().any(|finding| finding.kind == Kind::DeniesAll)
+}
+
+fn analysis_tells_of_denial(case: &Case, damaged: &str) -> bool {
+    let inputs = [SURROUNDINGS, &case.beside, damaged].into_iter().zip(["a", "b", FILE]);
+    let inputs = inputs.map(|(text, name)| InputFile { name: name.into(), text: Ok(text.into()), is_found: true });
+    let inputs = Vec::from_iter(inputs);
+    let (messages, causes) = messages_and_causes(&inputs).unwrap();
+    if messages.iter().any(|message| message.level == Level::Error && causes.get(message) == Some(&Cause::Denial)) {
+        return true;
+    }
+    // Some guards deny without any damage. Of a refused file, the analysis names only the damage, and that denial follows
+    // after the repair. The checks that ask for denials must still stop at the file.
+    denies_all(&compile(in_force(&after(case, &[&case.text]))))
+        && denials(&inputs, &[RunningPod::default()]).unwrap().messages.iter().any(|message| message.file == FILE)
+}
+
 /// Returns what is wrong with the outcome of a damaged text.
 fn violation(case: &Case, damaged: &str, has_last_good: bool) -> Option<String> {
     let versions: Vec<_> = has_last_good.then_some(&*case.text).into_iter().chain([damaged]).collect();
@@ -64,14 +82,8 @@ fn violation(case: &Case, damaged: &str, has_last_good: bool) -> Option<String> 
     if !is_refused && !is_reported(&compiled) && !is_unchanged() {
         return Some("nothing is reported".into());
     }
-    if is_refused && compiled.findings.iter().any(|finding| finding.kind == Kind::DeniesAll) && !has_last_good {
-        let inputs = [SURROUNDINGS, &case.beside, damaged].into_iter().zip(["a", "b", FILE]);
-        let inputs = inputs.map(|(text, name)| InputFile { name: name.into(), text: Ok(text.into()), is_found: true });
-        let (messages, causes) = messages_and_causes(&Vec::from_iter(inputs)).unwrap();
-        if !messages.iter().any(|message| message.level == Level::Error && causes.get(message) == Some(&Cause::Denial))
-        {
-            return Some("the analysis does not tell of the denial".into());
-        }
+    if is_refused && denies_all(&compiled) && !has_last_good && !analysis_tells_of_denial(case, damaged) {
+        return Some("the analysis does not tell of the denial".into());
     }
     None
 }
